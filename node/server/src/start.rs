@@ -24,7 +24,6 @@ use crate::core::event_loop::EventLoop;
 use crate::core::{Core, cron};
 use crate::ingress::follow;
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
-use crate::keyspace::HasKeyReader;
 use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
 use crate::process::listeners::Listeners;
@@ -32,7 +31,6 @@ use crate::process::{
     CoreLocation, Process, descriptors, fatal, host, host_warnings, listen, open_log, ports, random_u64,
     settings, supervisor, users,
 };
-use crate::propagation::Propagate;
 use crate::storage::folders::{self, cluster_state, resize};
 use crate::{mesh, replication, shutdown, storage, tls};
 
@@ -268,7 +266,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
     let (is_last, imports) = {
         let core = &mut *core.borrow_mut();
         core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
-        Propagate::update_recording(core);
+        Core::update_recording(core);
         let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
         if imports || awaits_functions(core, loaded.had_files) {
             core.loading.begin(core.env.now_ms(), 0)
@@ -298,7 +296,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         share_functions(&core).await;
     }
     if is_last {
-        follow::connect_at_start(&*core.borrow());
+        follow::connect_at_start(&core.borrow());
         log::process_notice("Ready to accept connections tcp");
         supervisor::notify("READY=1\nSTATUS=Ready to accept connections\n");
     }

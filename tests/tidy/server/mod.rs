@@ -3,8 +3,6 @@
 
 mod source;
 
-use std::collections::BTreeMap;
-
 use crate::server::source::{File, Names};
 use crate::{read, root, rust_files};
 
@@ -16,16 +14,6 @@ const FRONTS: &[&str] = &["handlers", "info", "debug"];
 
 /// The subjects that may get the whole core.
 const WIRING: &[&str] = &["exec", "core", "start"];
-
-/// The most functions that get the whole core, and the most files with such functions.
-const CORE_FUNCTIONS_MAX: usize = 150;
-const CORE_FILES_MAX: usize = 20;
-
-/// A view of more than a third of the parts counts as the whole core.
-const VIEW_PARTS_MAX: usize = 11;
-
-/// So does a function whose parameters together lend more than two thirds.
-const HOST_PARTS_MAX: usize = 22;
 
 /// Values without rules of their own, such as options, results and messages, that a subject stores or passes on.
 const PLAIN_VALUES: &[&str] = &[
@@ -103,34 +91,6 @@ fn closure(mut names: Names, step: impl Fn(&Names) -> Names) -> Names {
     }
 }
 
-/// The functions that get the whole core, or something that holds it, by file.
-fn core_functions(files: &[File]) -> BTreeMap<&str, Vec<&str>> {
-    let types = || files.iter().flat_map(|file| &file.types);
-    let traits = || files.iter().flat_map(|file| &file.traits);
-    let views = || files.iter().flat_map(|file| &file.views);
-    let wide = views().filter(|(_, parts)| parts.len() > VIEW_PARTS_MAX).map(|(name, _)| name.clone());
-    let holders = closure(wide.chain(["Core".to_owned()]).collect(), |holders| {
-        types().filter(|one| !one.holds.is_disjoint(holders)).map(|one| one.name.clone()).collect()
-    });
-    let parts_lent_by = |gets: &Names| {
-        let all = closure(gets.clone(), |names| {
-            traits().filter(|one| names.contains(&one.name)).flat_map(|one| one.supertraits.clone()).collect()
-        });
-        let of_traits = traits().filter(|one| all.contains(&one.name)).flat_map(|one| &one.parts);
-        let of_views = views().filter(|(name, _)| all.contains(name)).flat_map(|(_, parts)| parts);
-        Names::from_iter(of_traits.chain(of_views).cloned()).len()
-    };
-    let mut by_file = BTreeMap::<&str, Vec<&str>>::new();
-    for file in files {
-        for function in &file.functions {
-            if !function.gets.is_disjoint(&holders) || parts_lent_by(&function.gets) > HOST_PARTS_MAX {
-                by_file.entry(&file.path).or_default().push(&function.name);
-            }
-        }
-    }
-    by_file
-}
-
 #[test]
 fn the_architecture_page_lists_every_subject() {
     let folders = Names::from_iter(files().iter().map(|file| file.subject().to_owned()));
@@ -145,6 +105,7 @@ fn a_subject_names_only_lower_ones() {
         let is_front = file.path.split(['/', '.']).skip(1).any(|module| FRONTS.contains(&module));
         for path in &file.paths {
             let is_lower = rank(&path[0]) <= rank(file.subject())
+                || path == &["core", "Core"]
                 || path[0] == "core" && WIRING.contains(&file.subject());
             let names_front = path[1..].iter().any(|module| FRONTS.contains(&module.as_str()));
             let is_allowed = match is_front {
@@ -168,23 +129,12 @@ fn methods_stand_in_the_subject_of_their_type() {
         let own =
             files.iter().filter(|other| other.subject() == file.subject()).flat_map(|other| &other.types);
         let mut own = Names::from_iter(own.map(|one| one.name.clone()));
-        own.extend(WIRING.contains(&file.subject()).then(|| "Core".to_owned()));
+        own.insert("Core".to_owned());
         faults.extend(
             file.extends.difference(&own).map(|name| format!("{} adds methods to {name}", file.path)),
         );
     }
     assert_none(faults, "lower subjects could call these methods unseen");
-}
-
-#[test]
-fn few_functions_get_the_whole_core() {
-    let files = files();
-    let by_file = core_functions(&files);
-    let count: usize = by_file.values().map(Vec::len).sum();
-    let list =
-        Vec::from_iter(by_file.iter().map(|(path, names)| format!("{path}: {}", names.join(" ")))).join("\n");
-    println!("{count} functions in {} files get the whole core:\n{list}", by_file.len());
-    assert!(count <= CORE_FUNCTIONS_MAX && by_file.len() <= CORE_FILES_MAX, "borrow parts instead");
 }
 
 #[test]
@@ -196,26 +146,9 @@ fn the_state_of_a_subject_is_private() {
         let held = types().filter(|(_, one)| state.contains(&one.name)).flat_map(|(_, one)| &one.holds);
         held.filter(|name| is_state(name)).cloned().collect()
     });
-    let views = Names::from_iter(files.iter().flat_map(|file| &file.views).map(|(name, _)| name.clone()));
-    let private = types().filter(|(_, one)| one.name != "Core" && (&state | &views).contains(&one.name));
+    let private = types().filter(|(_, one)| one.name != "Core" && state.contains(&one.name));
     let faults = private
         .filter(|(_, one)| !one.public_fields.is_empty())
         .map(|(file, one)| format!("{}: {} {{ {} }}", file.path, one.name, one.public_fields.join(", ")));
     assert_none(faults, "other subjects use methods, not these fields");
-}
-
-#[test]
-fn the_core_is_recognized_under_other_names() {
-    let parts =
-        |range: std::ops::Range<usize>| String::from_iter(range.map(|i| format!("part{i}: &'a Part,")));
-    let view = |name: &str, range| {
-        format!("view! {{ struct {name}<'a> {{ {} }} trait Has{name} {{}} }}", parts(range))
-    };
-    let text = [view("Wide", 0..12), view("A", 0..10), view("B", 10..20), view("C", 20..30)].concat()
-        + "struct Task { core: Rc<RefCell<Core>> } struct Outer(Task); trait Host: HasA + HasB {}
-           impl Core { fn method(&self) {} fn new() {} } impl Outer { fn held(&self) {} }
-           impl Wide<'_> { fn wide(&self) {} } impl A<'_> { fn narrow(&self) {} }
-           fn host(host: &mut impl Host) {} fn all<H: Host + HasC>(host: &mut H) {}";
-    let files = [File::parse("any.rs", &text)];
-    assert_eq!(core_functions(&files)["any.rs"], ["method", "held", "wide", "all"]);
 }

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens;
-use syn::parse::ParseStream;
 use syn::visit::{self, Visit};
-use syn::{Attribute, Item, Signature, UseTree, Visibility};
+use syn::{Attribute, Item, UseTree, Visibility};
 
 /// The identifiers in a piece of syntax.
 pub type Names = BTreeSet<String>;
@@ -20,35 +19,16 @@ pub struct Type {
     pub public_fields: Vec<String>,
 }
 
-/// A trait, with the parts of the core that it lends itself.
-pub struct Trait {
-    pub name: String,
-    pub supertraits: Names,
-    pub parts: Names,
-}
-
-pub struct Function {
-    pub name: String,
-    /// The types and traits of its parameters, `self` included.
-    pub gets: Names,
-}
-
 /// What a file contains.
 #[derive(Default)]
 pub struct File {
     /// Below `src`.
     pub path: String,
     pub types: Vec<Type>,
-    pub traits: Vec<Trait>,
-    pub functions: Vec<Function>,
-    /// The name of each view, with its parts.
-    pub views: Vec<(String, Names)>,
     /// The types to which it adds methods.
     pub extends: Names,
     /// Each path that begins with `crate`, without that word.
     pub paths: Vec<Vec<String>>,
-    /// The type or trait whose methods are being read.
-    owner: Names,
 }
 
 impl File {
@@ -82,29 +62,6 @@ impl File {
             UseTree::Group(group) => group.items.iter().for_each(|tree| self.add_use(tree, before)),
         }
     }
-
-    /// `view! { struct View { part: Type, ... } trait Lender { ... } }`
-    fn add_view(&mut self, call: &syn::Macro) {
-        let both =
-            |input: ParseStream| Ok((input.parse::<syn::ItemStruct>()?, input.parse::<syn::ItemTrait>()?));
-        let (view, lender) = call.parse_body_with(both).expect("a view is a struct and a trait");
-        let parts: Names = view.fields.iter().flat_map(|field| names(&field.ident)).collect();
-        self.views.push((view.ident.to_string(), parts.clone()));
-        self.traits.push(Trait { name: lender.ident.to_string(), supertraits: Names::new(), parts });
-        self.visit_item(&Item::Struct(view));
-    }
-
-    /// `part!(trait Lender { fn part / part_mut -> Type })`
-    fn add_part(&mut self, call: &syn::Macro) {
-        let words = words(call.tokens.clone());
-        let after =
-            |keyword: &str| words[words.iter().position(|word| word == keyword).expect(keyword) + 1].clone();
-        self.traits.push(Trait {
-            name: after("trait"),
-            supertraits: Names::new(),
-            parts: [after("fn")].into(),
-        });
-    }
 }
 
 impl Visit<'_> for File {
@@ -128,50 +85,24 @@ impl Visit<'_> for File {
                 add_type(&item.ident, fields.flat_map(|field| names(&field.ty)).collect(), Vec::new())
             }
             Item::Type(item) => add_type(&item.ident, names(&item.ty), Vec::new()),
-            Item::Trait(item) => {
-                let (name, supertraits) = (item.ident.to_string(), names(&item.supertraits));
-                self.owner = [name.clone()].into();
-                self.traits.push(Trait { name, supertraits, parts: Names::new() });
+            Item::Impl(item) if item.trait_.is_none() => {
+                self.extends.extend(words(item.self_ty.to_token_stream()).into_iter().take(1));
             }
-            Item::Impl(item) => {
-                self.owner =
-                    &(&names(&item.self_ty) | &names(&item.generics)) | &names(&item.generics.where_clause);
-                if item.trait_.is_none() {
-                    self.extends.extend(words(item.self_ty.to_token_stream()).into_iter().take(1));
-                }
+            Item::Macro(item) if item.mac.path.is_ident("view") => {
+                let words = words(item.mac.tokens.clone());
+                let name =
+                    words.into_iter().skip_while(|word| word != "struct").nth(1).expect("a view is a struct");
+                self.types.push(Type { name, holds: Names::new(), public_fields: Vec::new() });
             }
-            Item::Macro(item) if item.mac.path.is_ident("view") => self.add_view(&item.mac),
-            Item::Macro(item) if item.mac.path.is_ident("part") => self.add_part(&item.mac),
             _ => {}
         }
         visit::visit_item(self, item);
-    }
-
-    fn visit_trait_item_fn(&mut self, function: &syn::TraitItemFn) {
-        if function.default.is_some() {
-            visit::visit_trait_item_fn(self, function);
-        }
     }
 
     fn visit_impl_item_fn(&mut self, function: &syn::ImplItemFn) {
         if !is_test(&function.attrs) {
             visit::visit_impl_item_fn(self, function);
         }
-    }
-
-    fn visit_signature(&mut self, signature: &Signature) {
-        let mut gets = &names(&signature.generics) | &names(&signature.generics.where_clause);
-        for input in &signature.inputs {
-            match input {
-                syn::FnArg::Receiver(_) => gets.extend(self.owner.clone()),
-                syn::FnArg::Typed(typed) => gets.extend(names(&typed.ty)),
-            }
-        }
-        if gets.contains("Self") {
-            gets.extend(self.owner.clone());
-        }
-        self.functions.push(Function { name: signature.ident.to_string(), gets });
-        visit::visit_signature(self, signature);
     }
 
     fn visit_visibility(&mut self, _: &Visibility) {}

@@ -17,12 +17,11 @@ use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
 use crate::client::handlers::acl::set_default_password;
-use crate::client::permissions::Authorize;
+use crate::core::Core;
 use crate::keyspace::Data;
-use crate::mesh::HasMesh;
 use crate::mesh::message::Message;
 use crate::process::Process;
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::process::settings::nth_port;
 use crate::scripts::Scripting;
 use crate::storage::{Aof, LoadState, folders};
@@ -36,7 +35,7 @@ view! {
         cluster: &'a Cluster,
         loading: &'a LoadState,
     }
-    pub trait HasConfigChecker { fn config_checker(&self); }
+    pub fn config_checker(&self);
 }
 
 view! {
@@ -47,22 +46,13 @@ view! {
         data: &'a mut Data,
         scripting: &'a mut Scripting,
     }
-    pub trait HasStatistics { fn statistics(&mut self); }
-}
-
-/// What it takes to change the configuration.
-pub trait Reconfigure: HasConfigChecker + HasMesh + Authorize {
-    /// Turns the append-only file of this core on or off. This can fail, so it comes before the change is committed.
-    fn switch_aof(&mut self, on: bool) -> Result<(), &'static str>;
-
-    /// Makes all subjects of this core follow a new configuration.
-    fn reconfigure(&mut self, version: u64, config: Config);
+    pub fn statistics(&mut self);
 }
 
 /// CONFIG GET pattern [pattern ...]
-pub fn get(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
-    let mut directives = host.env().config().get(&call.args[2..]);
-    let addressed = addressed_core(host.env(), call);
+pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let mut directives = core.env.config().get(&call.args[2..]);
+    let addressed = addressed_core(&core.env, call);
     for (_, value) in directives.iter_mut().filter(|(name, _)| is_per_core_port(name.as_bytes())) {
         if let Ok(first) = value.parse() {
             *value = nth_port(first, usize::from(addressed)).to_string();
@@ -71,11 +61,11 @@ pub fn get(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
     // Tools list the databases by this number, so it is that of the port.
     for (_, value) in directives.iter_mut().filter(|(name, _)| *name == "databases") {
         if call.client.origin() != Origin::Ingress {
-            *value = host.env().config().general.cluster_databases.to_string();
+            *value = core.env.config().general.cluster_databases.to_string();
         }
     }
-    if host.env().is_standalone_for(call.client.is_ingress()) {
-        directives.iter_mut().for_each(|(name, value)| show_as_standalone(host.env().config(), name, value));
+    if core.env.is_standalone_for(call.client.is_ingress()) {
+        directives.iter_mut().for_each(|(name, value)| show_as_standalone(core.env.config(), name, value));
     }
     call.client.reply_mut().map(directives.len());
     for (name, value) in &directives {
@@ -101,7 +91,7 @@ fn show_as_standalone(config: &Config, name: &str, value: &mut String) {
 
 /// CONFIG SET name value [name value ...]. On the ingress port every core runs a part of this command, but the siblings
 /// only confirm: the new configuration reaches them before the request does.
-pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
+pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.part.is_some() && call.client.is_internal() {
         call.client.reply_mut().ok();
         return Ok(());
@@ -113,38 +103,38 @@ pub fn set(host: &mut impl Reconfigure, call: &mut Call<'_>) -> CommandResult {
     // The client means the ports of the ingress, which are fixed. It must not move those of the cores.
     let names_port =
         |port: &&str| words.iter().step_by(2).any(|name| name.eq_ignore_ascii_case(port.as_bytes()));
-    if host.env().is_standalone_for(call.client.is_ingress())
+    if core.env.is_standalone_for(call.client.is_ingress())
         && let Some(port) = ["port", "tls-port"].into_iter().find(names_port)
     {
         return Err(refused(SetError::Failed(port.to_owned(), "can't set immutable config".to_owned())));
     }
-    let addressed = addressed_core(host.env(), call);
+    let addressed = addressed_core(&core.env, call);
     let firsts: Vec<Option<Vec<u8>>> =
         words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], addressed)).collect();
     let pairs = words.chunks_exact(2).zip(&firsts);
     let settings: Vec<(&[u8], &[u8])> =
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
-    let protected = host.env().config().security.enable_protected_configs;
+    let protected = core.env.config().security.enable_protected_configs;
     let protected_allowed = call.client.is_allowed(protected);
-    let context = SetContext { protected_allowed, loading: host.config_checker().loading.is_loading() };
-    let process = host.env().process().clone();
+    let context = SetContext { protected_allowed, loading: core.config_checker().loading.is_loading() };
+    let process = core.env.process().clone();
     let mut new_password = false;
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
         let switches_log = change.changed.contains(&"appendonly");
         check_files_can_change(&process, &change).map_err(refused)?;
         new_password = change.changed.contains(&"requirepass");
-        let config = apply(&host.config_checker(), newest, change).map_err(refused)?;
+        let config = apply(&core.config_checker(), newest, change).map_err(refused)?;
         if switches_log {
             let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
-            host.switch_aof(config.persistence.appendonly).map_err(failed)?;
+            core.switch_aof(config.persistence.appendonly).map_err(failed)?;
         }
         Ok(config)
     })?;
-    host.mesh_mut().send_to_all(|| Message::Config(version, Box::new(config.clone())));
-    host.reconfigure(version, config);
+    core.mesh.send_to_all(|| Message::Config(version, Box::new(config.clone())));
+    core.reconfigure(version, config);
     if new_password {
-        set_default_password(host, call)?;
+        set_default_password(core, call)?;
     }
     call.client.reply_mut().ok();
     Ok(())
@@ -250,13 +240,13 @@ fn update_listeners(
 }
 
 /// CONFIG REWRITE
-pub fn rewrite(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(host.env().process(), call, false)
+pub fn rewrite(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(core.env.process(), call, false)
 }
 
 /// DEBUG CONFIG-REWRITE-FORCE-ALL: writes every directive, including those at their default.
-pub fn rewrite_all(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
-    rewrite_file(host.env().process(), call, true)
+pub fn rewrite_all(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    rewrite_file(core.env.process(), call, true)
 }
 
 fn rewrite_file(process: &Process, call: &mut Call<'_>, force_all: bool) -> CommandResult {
@@ -281,8 +271,8 @@ fn rewrite_file(process: &Process, call: &mut Call<'_>, force_all: bool) -> Comm
 }
 
 /// CONFIG RESETSTAT
-pub fn resetstat(host: &mut impl HasStatistics, call: &mut Call<'_>) -> CommandResult {
-    let Statistics { telemetry, cluster, data, scripting } = host.statistics();
+pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let Statistics { telemetry, cluster, data, scripting } = core.statistics();
     telemetry.reset_statistics();
     data.garbage_mut().reset_freed();
     cluster.reset_stats();

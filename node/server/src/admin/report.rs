@@ -10,30 +10,21 @@ use commands::{Args, CommandResult, Error};
 use resp::Reply;
 use store::DbIndex;
 
+use crate::admin::info::Info;
 use crate::admin::info::memory::Memory;
-use crate::admin::info::{Info, ReadInfo};
 use crate::admin::memory;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::acl::{log_entries, write_log};
 use crate::client::handlers::client;
-use crate::client::pause::HasPause;
-use crate::keyspace::HasData;
+use crate::core::Core;
 use crate::keyspace::debug::digest::{self, Digests};
-use crate::process::env::HasEnv;
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
 use crate::telemetry::latency::Latency;
-use crate::telemetry::slot_stats::handlers::HasSlotReader;
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::telemetry::{Fields, HasTelemetry, commandlog, latency, slot_stats};
-
-/// What it takes to collect the reports of a core.
-pub trait Reports: ReadInfo + HasPause + HasTelemetry + HasSlotReader + HasData {
-    /// The data of FUNCTION STATS. It is refused while a script of EVAL is suspended.
-    fn function_stats(&self) -> Result<Functions, Error>;
-}
+use crate::telemetry::{Fields, commandlog, latency, slot_stats};
 
 /// What one core reports for a command.
 pub enum CoreReport {
@@ -82,13 +73,13 @@ pub struct ReportRequest<'a> {
 }
 
 /// Replies with this core's report.
-pub fn show(host: &impl Reports, call: &mut Call<'_>) -> CommandResult {
+pub fn show(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let (command, args) = (call.kind, call.args);
     let report = CoreReport::collect(
-        host,
+        core,
         ReportRequest { command, args, db: call.client.db(), client: Some(call.client), of_process: false },
     )?;
-    report.write(host, command, args, call.client.reply_mut())
+    report.write(core, command, args, call.client.reply_mut())
 }
 
 impl CoreReport {
@@ -96,25 +87,25 @@ impl CoreReport {
     ///
     /// # Errors
     /// The arguments are invalid.
-    pub fn collect(host: &impl Reports, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
+    pub fn collect(core: &Core, request: ReportRequest<'_>) -> Result<CoreReport, Error> {
         let ReportRequest { command, args, db, client, of_process } = request;
-        let (telemetry, memory) = (host.telemetry(), || Memory::measure(host, client, of_process));
+        let (telemetry, memory) = (&core.telemetry, || Memory::measure(core, client, of_process));
         Ok(match command {
-            ServerCommand::AclLog => CoreReport::AclLog(log_entries(host, args)?),
-            ServerCommand::ClientList => CoreReport::Clients(client::lines(host, client, args)?),
+            ServerCommand::AclLog => CoreReport::AclLog(log_entries(core, args)?),
+            ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
             ServerCommand::ClusterSlotStats => {
-                CoreReport::Slots(slot_stats::handlers::collect(&host.slot_reader(), args)?)
+                CoreReport::Slots(slot_stats::handlers::collect(&core.slot_reader(), args)?)
             }
-            ServerCommand::Debug => CoreReport::Digests(digest::digests(host.data(), db, args)),
-            ServerCommand::FunctionStats => CoreReport::Functions(host.function_stats()?),
-            ServerCommand::HotkeysGet => CoreReport::HotKeys(host.slot_reader().hot_keys()),
+            ServerCommand::Debug => CoreReport::Digests(digest::digests(&core.data, db, args)),
+            ServerCommand::FunctionStats => CoreReport::Functions(core.function_stats()?),
+            ServerCommand::HotkeysGet => CoreReport::HotKeys(core.slot_reader().hot_keys()),
             ServerCommand::HotkeysStart => CoreReport::Started,
-            ServerCommand::Info => CoreReport::Info(Info::collect(host, args, client, of_process)),
+            ServerCommand::Info => CoreReport::Info(Info::collect(core, args, client, of_process)),
             ServerCommand::LatencyHistogram => {
                 CoreReport::RunTimes(latency::handlers::run_times(telemetry, args))
             }
             ServerCommand::MemoryDoctor => CoreReport::Memory(memory().symptoms()),
-            ServerCommand::MemoryStats => CoreReport::Memory(memory().stats(host.keyspace_info().keys())),
+            ServerCommand::MemoryStats => CoreReport::Memory(memory().stats(core.keyspace_info().keys())),
             ServerCommand::CommandlogGet | ServerCommand::SlowlogGet => {
                 CoreReport::CommandLog(commandlog::handlers::entries(telemetry, command, args)?)
             }
@@ -147,15 +138,15 @@ impl CoreReport {
         }
     }
 
-    /// Writes the reply. `host` is the core of the calling client.
+    /// Writes the reply. `core` is the core of the calling client.
     pub fn write(
         &self,
-        host: &(impl HasEnv + HasTelemetry),
+        core: &Core,
         command: ServerCommand,
         args: &Args<'_>,
         reply: &mut Reply,
     ) -> CommandResult {
-        let insight = &host.env().config().insight;
+        let insight = &core.env.config().insight;
         match self {
             CoreReport::Info(info) => info.write(&insight.latency_tracking_info_percentiles, reply),
             CoreReport::Memory(fields) if command == ServerCommand::MemoryStats => {
@@ -163,18 +154,18 @@ impl CoreReport {
             }
             CoreReport::Memory(fields) => reply.verbatim("txt", &memory::doctor_report(fields)),
             CoreReport::Clients(lines) => client::write_list(lines, reply),
-            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, host.env(), args, reply)?,
+            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, &core.env, args, reply)?,
             CoreReport::CommandLog(entries) => commandlog::handlers::write(
                 entries,
-                commandlog::handlers::max(host.telemetry(), command, args)?,
+                commandlog::handlers::max(&core.telemetry, command, args)?,
                 args,
                 reply,
             )?,
             CoreReport::CommandLogLen(len) => {
-                reply.integer(commandlog::handlers::max(host.telemetry(), command, args)?.min(*len) as i64)
+                reply.integer(commandlog::handlers::max(&core.telemetry, command, args)?.min(*len) as i64)
             }
             CoreReport::Started => reply.ok(),
-            CoreReport::AclLog(entries) => write_log(entries, host, args, reply)?,
+            CoreReport::AclLog(entries) => write_log(entries, core, args, reply)?,
             CoreReport::RunTimes(commands) => latency::handlers::histogram(commands, reply),
             CoreReport::Functions(functions) => functions.write(reply),
             CoreReport::HotKeys(Some(report)) => report.write(reply),
@@ -185,7 +176,7 @@ impl CoreReport {
                     reply.verbatim("txt", &latency::handlers::doctor_report(latency, insight))
                 }
                 ServerCommand::LatencyGraph => {
-                    latency::handlers::graph(latency, args, host.env().now_ms(), reply)?
+                    latency::handlers::graph(latency, args, core.env.now_ms(), reply)?
                 }
                 ServerCommand::LatencyHistory => latency::handlers::history(latency, args, reply),
                 _ => latency::handlers::latest(latency, reply),

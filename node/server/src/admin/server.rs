@@ -7,9 +7,10 @@ use runtime::log::notice;
 
 use crate::client::call::Call;
 use crate::coordinator::Coordinator;
+use crate::core::Core;
 use crate::process::REDIS_VERSION;
-use crate::process::env::{Env, HasEnv};
-use crate::scripts::{HasScripts, Scripting};
+use crate::process::env::Env;
+use crate::scripts::Scripting;
 use crate::shutdown::{self, CoreShutdown};
 
 /// The options of SHUTDOWN, except ABORT.
@@ -30,12 +31,12 @@ view! {
         scripting: &'a Scripting,
         shutdown: &'a mut CoreShutdown,
     }
-    pub trait HasShutdownRequester { fn shutdown_requester(&mut self); }
+    pub fn shutdown_requester(&mut self);
 }
 
 /// TIME: unix seconds and microseconds.
-pub fn time(host: &impl HasScripts, call: &mut Call<'_>) -> CommandResult {
-    let now = host.scripting().time_us().unwrap_or_else(clock::unix_us);
+pub fn time(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let now = core.scripting.time_us().unwrap_or_else(clock::unix_us);
     call.client.reply_mut().array(2);
     call.client.reply_mut().bulk_integer((now / 1_000_000) as i64);
     call.client.reply_mut().bulk_integer((now % 1_000_000) as i64);
@@ -43,8 +44,8 @@ pub fn time(host: &impl HasScripts, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]
-pub fn shutdown(host: &mut impl HasShutdownRequester, call: &mut Call<'_>) -> CommandResult {
-    let ShutdownRequester { env, coordinator, scripting, shutdown } = host.shutdown_requester();
+pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let ShutdownRequester { env, coordinator, scripting, shutdown } = core.shutdown_requester();
     let words = &call.args[1..];
     let given = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let known = |word: &&[u8]| {
@@ -75,8 +76,8 @@ fn is_abort(word: &[u8]) -> bool {
 }
 
 /// LOLWUT [VERSION n] [columns [rows]]: draws a ring with one segment per core. The arguments are ignored.
-pub fn lolwut(host: &impl HasEnv, call: &mut Call<'_>) -> CommandResult {
-    let cores = host.env().process().core_count();
+pub fn lolwut(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let cores = core.env.process().core_count();
     let mut text = String::from("\n");
     let side = 21i32;
     for y in 0..side / 2 + 1 {

@@ -17,12 +17,13 @@ use bytes::Bytes;
 use runtime::allocator;
 use store::DbIndex;
 
+use crate::blocking::Blocked;
 use crate::blocking::clients::Scope;
 use crate::blocking::serve::run_again;
-use crate::blocking::{Blocked, ServeBlocked};
 use crate::command::Demand;
 use crate::coordinator::distinct;
-use crate::keyspace::{ChangeKeys, in_database, key_exists};
+use crate::core::Core;
+use crate::keyspace::{in_database, key_exists};
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -81,27 +82,27 @@ pub struct Search {
 
 /// The first of `keys` that exists.
 pub fn first_existing<'a, K: AsRef<[u8]> + ?Sized>(
-    host: &mut impl ChangeKeys,
+    core: &mut Core,
     db: DbIndex,
     keys: &[&'a K],
 ) -> Option<&'a K> {
-    in_database(host, db, |host| keys.iter().copied().find(|key| key_exists(host, key.as_ref())))
+    in_database(core, db, |core| keys.iter().copied().find(|key| key_exists(core, key.as_ref())))
 }
 
 /// Keeps the wait of a client of this core, whose first keys are here and missing, and searches the others at their `owners`.
-pub fn begin_search(host: &mut impl ServeBlocked, wait: Blocked, owners: Vec<u16>) {
-    let (session, own, passed) = (wait.context.session, host.env().index(), wait.keys().len());
-    let number = host.blocked_mut().cross_core_wait(session).0;
+pub fn begin_search(core: &mut Core, wait: Blocked, owners: Vec<u16>) {
+    let (session, own, passed) = (wait.context.session, core.env.index(), wait.keys().len());
+    let number = core.blocked.cross_core_wait(session).0;
     let cores = distinct(owners.iter().copied().chain([own])).to_vec();
-    let wait = wait.at_home(number, cores).sharing(host.blocked_mut().new_serial(), Some(WaitClaim::new()));
-    go_on(host, &wait, number, &owners, passed);
-    host.blocked_mut().add(session, wait);
-    host.update_event_recording();
+    let wait = wait.at_home(number, cores).sharing(core.blocked.new_serial(), Some(WaitClaim::new()));
+    go_on(core, &wait, number, &owners, passed);
+    core.blocked.add(session, wait);
+    core.update_event_recording();
 }
 
-fn go_on(host: &mut impl ServeBlocked, wait: &Blocked, number: u64, owners: &[u16], passed: usize) {
+fn go_on(core: &mut Core, wait: &Blocked, number: u64, owners: &[u16], passed: usize) {
     let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(WaitClaim::settle) };
-    host.mesh_mut().send(*next, || {
+    core.mesh.send(*next, || {
         Message::Search(Box::new(Search {
             wait: wait.copied().into_copy(number),
             owners: owners.to_vec(),
@@ -111,8 +112,8 @@ fn go_on(host: &mut impl ServeBlocked, wait: &Blocked, number: u64, owners: &[u1
 }
 
 /// Looks at the next keys of a search, which should be on this core.
-pub fn continue_search(host: &mut impl ServeBlocked, Search { wait, owners, passed }: Search) {
-    let (session, own) = (wait.context.session, host.env().index());
+pub fn continue_search(core: &mut Core, Search { wait, owners, passed }: Search) {
+    let (session, own) = (wait.context.session, core.env.index());
     let (Some(claim), Scope::Copy(number)) = (wait.claim().cloned(), wait.scope.clone()) else { return };
     if !claim.is_searching() {
         return;
@@ -125,19 +126,19 @@ pub fn continue_search(host: &mut impl ServeBlocked, Search { wait, owners, pass
         .filter(|(_, core)| **core == own)
         .map(|(key, _)| key)
         .collect();
-    if may_pop(host, &wait, &keys) {
-        host.blocked_mut().extend_search(session, &wait, keys);
-        host.update_event_recording();
-        match try_pop(host, session) {
-            Pop::Done => return host.serve_blocked(),
-            Pop::Nothing => return go_on(host, &wait, number, &owners, end),
+    if may_pop(core, &wait, &keys) {
+        core.blocked.extend_search(session, &wait, keys);
+        core.update_event_recording();
+        match try_pop(core, session) {
+            Pop::Done => return core.serve_blocked(),
+            Pop::Nothing => return go_on(core, &wait, number, &owners, end),
             Pop::NeedsLock => {}
         }
     }
     probe::mark(Mark::SearchNeedsLock);
     claim.settle();
-    host.blocked_mut().make_due(session);
-    host.serve_blocked();
+    core.blocked.make_due(session);
+    core.serve_blocked();
 }
 
 /// What has come of [`try_pop`].
@@ -150,38 +151,38 @@ pub(super) enum Pop {
     NeedsLock,
 }
 
-fn may_pop(host: &impl ServeBlocked, wait: &Blocked, keys: &[Bytes]) -> bool {
-    !host.coordinator().in_transaction()
-        && !host.env().process().any_core_holds_writes()
-        && host.check_owner(Demand::resumed(wait.command), false).is_ok()
-        && keys.iter().all(|key| host.admits_writes_in(key_slot(key)))
+fn may_pop(core: &Core, wait: &Blocked, keys: &[Bytes]) -> bool {
+    !core.coordinator.in_transaction()
+        && !core.env.process().any_core_holds_writes()
+        && core.check_owner(Demand::resumed(wait.command), false).is_ok()
+        && keys.iter().all(|key| core.admits_writes_in(key_slot(key)))
 }
 
 /// Serves a cross-core wait from the first of its keys on this core that exists.
-pub(super) fn try_pop(host: &mut impl ServeBlocked, session: SessionId) -> Pop {
-    let Some(wait) = host.blocked().get(session) else { return Pop::Done };
-    let Some(claim) = wait.claim().filter(|_| may_pop(host, wait, wait.keys())).cloned() else {
+pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
+    let Some(wait) = core.blocked.get(session) else { return Pop::Done };
+    let Some(claim) = wait.claim().filter(|_| may_pop(core, wait, wait.keys())).cloned() else {
         return Pop::NeedsLock;
     };
     let (db, own_keys, all_keys) = (wait.context.db, wait.keys().to_vec(), wait.all_keys());
-    let Some(key) = first_existing(host, db, &Vec::from_iter(&own_keys)) else { return Pop::Nothing };
+    let Some(key) = first_existing(core, db, &Vec::from_iter(&own_keys)) else { return Pop::Nothing };
     // The command runs with all its keys, so it must not find a leftover of an earlier one that is elsewhere. And a queued
     // transaction may have filled that key, of which a third core may have told already.
     let is_in_doubt = |other: &Bytes| {
         let slot = key_slot(other);
-        !host.cluster().serves(slot)
-            && (host.data().keys().total_in_slot(slot) > 0
-                || host
-                    .cluster()
+        !core.cluster.serves(slot)
+            && (core.data.keys().total_in_slot(slot) > 0
+                || core
+                    .cluster
                     .serving_sibling(slot)
-                    .is_none_or(|core| host.mesh().gates().may_fill(core, slot)))
+                    .is_none_or(|core_index| core.mesh.gates().may_fill(core_index, slot)))
     };
     if all_keys.iter().take_while(|other| *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;
     }
     if claim.take() {
         probe::mark(Mark::ClaimIsTakenToPop);
-        run_again(host, session, Some(key_slot(key)));
+        run_again(core, session, Some(key_slot(key)));
     }
     Pop::Done
 }

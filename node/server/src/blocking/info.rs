@@ -8,7 +8,7 @@ view! {
     pub struct BlockingInfo<'a> {
         blocked: &'a BlockedClients,
     }
-    pub trait HasBlockingInfo { fn blocking_info(&self); }
+    pub fn blocking_info(&self);
 }
 
 impl BlockingInfo<'_> {

@@ -26,40 +26,18 @@ mod serve;
 mod tests;
 pub mod unblock;
 
-use base::Slot;
 pub use claims::{Search, WaitClaim, begin_search, continue_search, first_existing};
 pub use clients::{Blocked, BlockedClients};
 use cluster::Cluster;
-use commands::Error;
 pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
-use resp::Reply;
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
 pub use unblock::{WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
 
 use crate::client::Clients;
-use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::HasLogClients;
-use crate::client::pause::HasPause;
-use crate::client::permissions::Authorize;
-use crate::client::postponed::HasPostponed;
-use crate::client::push::HasPusher;
-use crate::cluster_node::HasCluster;
-use crate::command::{Admit, Execute};
-use crate::coordinator::HasCoordinator;
-use crate::keyspace::{ChangeKeys, KeyEvents};
 use crate::mesh::Mesh;
-use crate::mesh::gates::RunPieces;
-use crate::process::env::{Env, HasEnv};
-use crate::process::session::SessionId;
-use crate::propagation::HasPropagation;
-use crate::scheduler::HasScheduler;
-use crate::scheduler::tasks::Spawn;
-use crate::scripts::HasScripts;
+use crate::process::env::Env;
 use crate::telemetry::Telemetry;
-use crate::tracking::HasInvalidator;
-
-part!(pub trait HasBlocked { fn blocked / blocked_mut -> BlockedClients });
 
 view! {
     /// The blocked commands with their clients, which may be on other cores.
@@ -71,7 +49,7 @@ view! {
         cluster: &'a Cluster,
         blocked: &'a mut BlockedClients,
     }
-    pub trait HasWaiters { fn waiters(&mut self); }
+    pub fn waiters(&mut self);
 }
 
 /// What slot migration does with a slot at this core.
@@ -80,62 +58,4 @@ pub struct SlotTransfer {
     pub is_sending: bool,
     /// The slot is being received from another node.
     pub is_importing: bool,
-}
-
-/// What it takes to end a wait.
-pub trait Unblock: HasEnv + HasBlocked + HasWaiters + KeyEvents {
-    /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
-    /// `counts`: the command has run. For the copy of a wait, the client's core ends the wait when it gets the reply.
-    fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool);
-
-    /// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
-    fn end_wait_for_replicas(&mut self, session: SessionId, error: Option<&Error>) -> bool;
-
-    /// The blocked command of `session` has failed. If that client sends slots to this node, their import fails.
-    fn blocked_command_failed(&mut self, session: SessionId, error: &Error);
-
-    fn slot_transfer(&self, slot: Slot) -> SlotTransfer;
-}
-
-/// What it takes to run a blocked command again.
-pub trait ServeBlocked:
-    Unblock
-    + Admit
-    + Execute
-    + Authorize
-    + Spawn
-    + HasScheduler
-    + HasPause
-    + HasPostponed
-    + HasPusher
-    + HasLogClients
-    + HasPropagation
-    + HasInvalidator
-    + HasScripts
-    + HasCluster
-    + HasCoordinator
-    + ChangeKeys
-    + RunPieces
-{
-}
-
-impl<H> ServeBlocked for H where
-    H: Unblock
-        + Admit
-        + Execute
-        + Authorize
-        + Spawn
-        + HasScheduler
-        + HasPause
-        + HasPostponed
-        + HasPusher
-        + HasLogClients
-        + HasPropagation
-        + HasInvalidator
-        + HasScripts
-        + HasCluster
-        + HasCoordinator
-        + ChangeKeys
-        + RunPieces
-{
 }

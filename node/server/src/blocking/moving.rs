@@ -9,9 +9,10 @@ use cluster::{NodeIndex, Owner};
 use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, ServeBlocked, Unblock, Waiters, offload_restore, unblock};
+use crate::blocking::{Blocked, Waiters, offload_restore, unblock};
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route::{Route, RouteFlags, blocked_client_error, core_of_node};
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -19,8 +20,8 @@ use crate::process::session::SessionId;
 const HOPS_MAX: u8 = 8;
 
 /// Removes the wait of an ingress client. For a client of this core, the command counts as forwarded from now on.
-pub fn take_ingress_wait(host: &mut impl Unblock, session: SessionId) -> Option<Blocked> {
-    let Waiters { env, clients, blocked, .. } = host.waiters();
+pub fn take_ingress_wait(core: &mut Core, session: SessionId) -> Option<Blocked> {
+    let Waiters { env, clients, blocked, .. } = core.waiters();
     let context = &mut blocked.get_mut(session)?.context;
     if context.reply_seq.is_none() && session.core == env.index() {
         let client = clients.of_mut(session).filter(|client| client.is_ingress())?;
@@ -30,89 +31,86 @@ pub fn take_ingress_wait(host: &mut impl Unblock, session: SessionId) -> Option<
         clients.of_mut(session)?.end_wait();
     }
     let wait = blocked.remove(session);
-    host.update_event_recording();
+    core.update_event_recording();
     wait
 }
 
 /// Sends a wait to `node`, if that is a sibling and the client is one of the ingress. Returns whether it did.
-pub(super) fn pass_wait(host: &mut impl Unblock, session: SessionId, node: NodeIndex) -> bool {
-    let may_hop = host.blocked().get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
-    let Some(core) = core_of_node(host.waiters().cluster, node).filter(|_| may_hop) else { return false };
-    let Some(wait) = take_ingress_wait(host, session) else { return false };
+pub(super) fn pass_wait(core: &mut Core, session: SessionId, node: NodeIndex) -> bool {
+    let may_hop = core.blocked.get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
+    let Some(core_index) = core_of_node(core.waiters().cluster, node).filter(|_| may_hop) else {
+        return false;
+    };
+    let Some(wait) = take_ingress_wait(core, session) else { return false };
     probe::mark(Mark::BlockedClientFollowsSlot);
-    host.waiters().mesh.send_in_order(core, || Message::Wait(Box::new(wait.copied())));
+    core.waiters().mesh.send_in_order(core_index, || Message::Wait(Box::new(wait.copied())));
     true
 }
 
 /// Takes a wait from a sibling. Its keys may have been written, and its slot may have moved on, since it left.
-pub fn adopt_wait(host: &mut impl ServeBlocked, mut wait: Blocked) {
+pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
     let (session, slot) = (wait.context.session, wait.slot);
-    let Waiters { cluster, blocked, .. } = host.waiters();
+    let Waiters { cluster, blocked, .. } = core.waiters();
     let has_arrived = cluster.migrating_to(slot).is_none()
         && (cluster.serves(slot) || cluster.importing_from(slot).is_some());
     wait.hops = if has_arrived { 0 } else { wait.hops + 1 };
     blocked.add_as_due(session, wait);
-    host.update_event_recording();
-    host.scheduler_mut().wake_cron();
-    end_wait_if_hopeless(host, session, slot);
-    confirm_wait(host, session);
-    offload_restore(host, session);
-    host.serve_blocked();
+    core.update_event_recording();
+    core.scheduler.wake_cron();
+    end_wait_if_hopeless(core, session, slot);
+    confirm_wait(core, session);
+    offload_restore(core, session);
+    core.serve_blocked();
 }
 
 /// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
-pub(super) fn follow_migrated_keys(
-    host: &mut impl Unblock,
-    session: SessionId,
-    slot: Slot,
-    args: &Args<'_>,
-) -> bool {
-    let Some(wait) = host.blocked().get(session) else { return false };
-    match host.key_reader().route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
-        Route::Ask(node) => pass_wait(host, session, node),
+pub(super) fn follow_migrated_keys(core: &mut Core, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
+    let Some(wait) = core.blocked.get(session) else { return false };
+    match core.key_reader().route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
+        Route::Ask(node) => pass_wait(core, session, node),
         _ => false,
     }
 }
 
 /// Asks the client's core about a wait that has come late or by a detour. The message that ends it may have come first.
-pub fn confirm_wait(host: &mut impl Unblock, session: SessionId) {
-    match host.blocked().get(session) {
+pub fn confirm_wait(core: &mut Core, session: SessionId) {
+    match core.blocked.get(session) {
         None => {}
-        Some(_) if session.core == host.env().index() => end_unwanted_wait(host, session, session.core),
-        Some(_) => host.waiters().mesh.send(session.core, || Message::ConfirmWait(session)),
+        Some(_) if session.core == core.env.index() => end_unwanted_wait(core, session, session.core),
+        Some(_) => core.waiters().mesh.send(session.core, || Message::ConfirmWait(session)),
     }
 }
 
-/// Ends the wait at `core` of a client of this core, if the client has closed or was unblocked.
-pub fn end_unwanted_wait(host: &mut impl Unblock, session: SessionId, core: u16) {
-    let Waiters { env, mesh, clients, .. } = host.waiters();
+/// Ends the wait at `core_index` of a client of this core, if the client has closed or was unblocked.
+pub fn end_unwanted_wait(core: &mut Core, session: SessionId, core_index: u16) {
+    let Waiters { env, mesh, clients, .. } = core.waiters();
     let open = clients.of(session).filter(|client| client.is_open());
     let Some(with_error) = open.map_or(Some(false), |client| client.unblocked_with_error()) else { return };
-    match core == env.index() {
-        true => unblock(host, session, with_error),
-        false => mesh.send_in_order(core, || Message::Unblock { session, with_error }),
+    match core_index == env.index() {
+        true => unblock(core, session, with_error),
+        false => mesh.send_in_order(core_index, || Message::Unblock { session, with_error }),
     }
 }
 
 /// After a change of the cluster: ends the waits that can never succeed, because the cluster is down or this core no
 /// longer serves the slot. Cross-core waits with such a key run again: they follow it, or fail.
-pub fn end_hopeless_waits(host: &mut impl Unblock) {
-    let Waiters { cluster, blocked, .. } = host.waiters();
+pub fn end_hopeless_waits(core: &mut Core) {
+    let Waiters { cluster, blocked, .. } = core.waiters();
     let is_gone = |slot| !cluster.is_ok() || !cluster.serves(slot);
     if !blocked.waits_in_any(is_gone) {
         return;
     }
     for (session, slot) in blocked.in_slots(is_gone) {
-        end_wait_if_hopeless(host, session, slot);
+        end_wait_if_hopeless(core, session, slot);
     }
-    let Waiters { cluster, blocked, .. } = host.waiters();
+    let Waiters { cluster, blocked, .. } = core.waiters();
     blocked.retry_cross_core(|slot| !cluster.is_ok() || !cluster.serves(slot));
 }
 
 /// The same for one wait, unless it can go on at a sibling.
-fn end_wait_if_hopeless(host: &mut impl Unblock, session: SessionId, slot: Slot) {
-    let is_importing = host.slot_transfer(slot).is_importing;
-    let Waiters { clients, cluster, blocked, .. } = host.waiters();
+fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
+    let is_importing = core.slot_transfer(slot).is_importing;
+    let Waiters { clients, cluster, blocked, .. } = core.waiters();
     if is_importing && cluster.myself().is_master() {
         // Only the client that sends the slot can wait here, and it must finish.
         return;
@@ -126,10 +124,10 @@ fn end_wait_if_hopeless(host: &mut impl Unblock, session: SessionId, slot: Slot)
     let transport = client.map(|client| client.transport()).unwrap_or_default();
     let Some(error) = blocked_client_error(cluster, slot, only_reads, transport) else { return };
     match (cluster.is_ok(), cluster.owner(slot)) {
-        (true, Owner::Node(node)) if pass_wait(host, session, node) => {}
+        (true, Owner::Node(node)) if pass_wait(core, session, node) => {}
         _ => {
             probe::mark(Mark::BlockedClientIsTurnedAway);
-            cancel_blocked(host, session, Some(&error));
+            cancel_blocked(core, session, Some(&error));
         }
     }
 }

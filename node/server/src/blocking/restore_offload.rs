@@ -17,9 +17,10 @@ use runtime::executor;
 use crate::blocking::moving::pass_wait;
 use crate::blocking::serve::{as_sender_of, is_held_back};
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, BlockedClients, ServeBlocked, rerun_blocked};
+use crate::blocking::{Blocked, BlockedClients, rerun_blocked};
 use crate::client::connection::Client;
 use crate::cluster_node::route::{self, Route, RouteFlags};
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::session::SessionId;
 
@@ -39,16 +40,16 @@ pub fn is_restore(command: CommandRef) -> bool {
 }
 
 /// Begins to decode the value for the blocked command of `session`, if that is a RESTORE.
-pub fn offload_restore(host: &impl ServeBlocked, session: SessionId) {
-    let Some(payload) = host.blocked().get(session).and_then(Blocked::payload).cloned() else { return };
-    let settings = host.data().settings().clone();
-    host.spawn(move |host| async move {
+pub fn offload_restore(core: &Core, session: SessionId) {
+    let Some(payload) = core.blocked.get(session).and_then(Blocked::payload).cloned() else { return };
+    let settings = core.data.settings().clone();
+    core.spawn(move |core| async move {
         let bytes = payload.clone();
         let decoded = executor::run_on_helper(move || commands::decode(&bytes, &settings)).await;
-        while must_delay_restore(&mut *host.borrow_mut(), session) {
+        while must_delay_restore(&mut core.borrow_mut(), session) {
             executor::sleep(CHECK_INTERVAL).await;
         }
-        finish_restore(&mut *host.borrow_mut(), session, &payload, decoded);
+        finish_restore(&mut core.borrow_mut(), session, &payload, decoded);
         // This is the last reference, and freeing so much memory takes time.
         executor::run_on_helper(move || drop(payload)).await;
     });
@@ -70,44 +71,42 @@ impl BlockedClients {
 }
 
 /// Whether the value must not be stored yet.
-fn must_delay_restore(host: &mut impl ServeBlocked, session: SessionId) -> bool {
-    as_sender_of(host, session, |host| {
-        host.blocked().get(session).is_some_and(|wait| is_held_back(host, wait))
-    })
+fn must_delay_restore(core: &mut Core, session: SessionId) -> bool {
+    as_sender_of(core, session, |core| core.blocked.get(session).is_some_and(|wait| is_held_back(core, wait)))
 }
 
 /// Runs the command of `session` again, if it still waits for the value in `payload`.
-fn finish_restore(host: &mut impl ServeBlocked, session: SessionId, payload: &Bytes, decoded: Decoded) {
-    host.env().update_clock();
-    host.data_mut().offer_decoded(decoded);
+fn finish_restore(core: &mut Core, session: SessionId, payload: &Bytes, decoded: Decoded) {
+    core.env.update_clock();
+    core.data.offer_decoded(decoded);
     // The session may be running another command by now. Its payload has another address, as this one is still
     // allocated.
     let is_same = |wait: &Blocked| wait.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
-    if host.waiters().clients.of(session).is_some_and(Client::is_closed) {
+    if core.waiters().clients.of(session).is_some_and(Client::is_closed) {
         // The client may have stopped reading, so no other event would make the loop close it.
-        host.waiters().clients.queue_flush(session.index);
-    } else if host.blocked().get(session).is_some_and(is_same) {
-        rerun_or_redirect(host, session);
-        host.serve_blocked();
+        core.waiters().clients.queue_flush(session.index);
+    } else if core.blocked.get(session).is_some_and(is_same) {
+        rerun_or_redirect(core, session);
+        core.serve_blocked();
     }
-    host.data_mut().discard_decoded();
+    core.data.discard_decoded();
 }
 
 /// Runs a blocked command again, unless its slot is served elsewhere by now.
-fn rerun_or_redirect(host: &mut impl ServeBlocked, session: SessionId) {
-    let transport = host.waiters().clients.of(session).map(Client::transport).unwrap_or_default();
-    let Some(wait) = host.blocked().get(session) else { return };
+fn rerun_or_redirect(core: &mut Core, session: SessionId) {
+    let transport = core.waiters().clients.of(session).map(Client::transport).unwrap_or_default();
+    let Some(wait) = core.blocked.get(session) else { return };
     let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
     // The command would not be waiting without ASKING, if ASKING was needed.
     let route_flags = RouteFlags { asking: true, transport, ..RouteFlags::default() };
-    match host.key_reader().route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
-        route if route == Route::Here || host.slot_transfer(slot).is_importing => {
-            rerun_blocked(host, session)
+    match core.key_reader().route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
+        route if route == Route::Here || core.slot_transfer(slot).is_importing => {
+            rerun_blocked(core, session)
         }
-        Route::Node(node) | Route::Ask(node) if pass_wait(host, session, node) => {}
+        Route::Node(node) | Route::Ask(node) if pass_wait(core, session, node) => {}
         route => {
-            let error = route::refusal(route, host.waiters().cluster, slot, transport);
-            cancel_blocked(host, session, Some(&error));
+            let error = route::refusal(route, core.waiters().cluster, slot, transport);
+            cancel_blocked(core, session, Some(&error));
         }
     }
 }

@@ -9,22 +9,18 @@ use smallvec::SmallVec;
 use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, ServeBlocked, Unblock, WaitResult, Waiters, finish_blocked, offload_restore};
+use crate::blocking::{Blocked, WaitResult, Waiters, finish_blocked, offload_restore};
 use crate::client::permissions::permit_session;
 use crate::client::postponed::Postponed;
-use crate::command::{Admit, Demand};
+use crate::command::Demand;
+use crate::core::Core;
 use crate::keyspace::with_expired_keys;
 use crate::process::session::SessionId;
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
 /// keeps its place in the queue.
-pub fn block_client(
-    host: &mut impl ServeBlocked,
-    session: SessionId,
-    spent_ns: u64,
-    new_wait: impl FnOnce() -> Blocked,
-) {
-    let Waiters { telemetry, blocked, .. } = host.waiters();
+pub fn block_client(core: &mut Core, session: SessionId, spent_ns: u64, new_wait: impl FnOnce() -> Blocked) {
+    let Waiters { telemetry, blocked, .. } = core.waiters();
     // A command that follows its slot can overtake the end of the client's last cross-core wait.
     if let Some(earlier) = blocked.get_mut(session).filter(|earlier| !earlier.is_copy()) {
         earlier.spent_ns += spent_ns;
@@ -33,128 +29,124 @@ pub fn block_client(
     let mut wait = new_wait();
     (wait.spent_ns, wait.bytes) = (spent_ns, telemetry.request_bytes());
     blocked.add(session, wait);
-    host.update_event_recording();
-    offload_restore(host, session);
+    core.update_event_recording();
+    offload_restore(core, session);
 }
 
 /// Serves blocked clients in their order. Returns true if it stopped at a cross-core wait, which takes a cross-core
 /// transaction.
-pub fn serve_local_waiters(host: &mut impl ServeBlocked) -> bool {
+pub fn serve_local_waiters(core: &mut Core) -> bool {
     // A transaction or a suspended script may still change these keys.
-    if !host.blocked().has_due() || host.scripting().is_busy() || host.propagation().batch().is_open() {
+    if !core.blocked.has_due() || core.scripting.is_busy() || core.propagation.batch().is_open() {
         return false;
     }
     // The command that wrote the key may have taken long, so the key may have expired by now.
-    host.env().update_clock();
-    while let Some((session, key)) = host.blocked_mut().next_due() {
+    core.env.update_clock();
+    while let Some((session, key)) = core.blocked.next_due() {
         let Some(key) = key else { return true };
-        if host.blocked().get(session).is_some_and(Blocked::has_ended) {
-            host.blocked_mut().take_due();
+        if core.blocked.get(session).is_some_and(Blocked::has_ended) {
+            core.blocked.take_due();
             continue;
         }
-        let servable = host.blocked().get(session).filter(|wait| {
-            let entry = host.data().keys().get_in(wait.context.db, key_slot(&key), &key);
-            let entry = entry.filter(|entry| !entry.is_expired(host.env().now_ms()));
+        let servable = core.blocked.get(session).filter(|wait| {
+            let entry = core.data.keys().get_in(wait.context.db, key_slot(&key), &key);
+            let entry = entry.filter(|entry| !entry.is_expired(core.env.now_ms()));
             wait.accepts(entry)
         });
         if servable.is_some_and(Blocked::is_cross_core) {
-            match try_pop(host, session) {
+            match try_pop(core, session) {
                 Pop::Done => continue,
                 Pop::Nothing | Pop::NeedsLock => return true,
             }
         }
         let can_serve = servable.is_some();
         let reads_for_group =
-            servable.is_some_and(|wait| wait.shared_group().is_some() && !is_held_back(host, wait));
-        host.blocked_mut().take_due();
+            servable.is_some_and(|wait| wait.shared_group().is_some() && !is_held_back(core, wait));
+        core.blocked.take_due();
         if can_serve {
-            rerun_blocked(host, session);
+            rerun_blocked(core, session);
         }
-        if !can_serve || reads_for_group && host.blocked().get(session).is_some() {
-            host.blocked_mut().skip_alike();
+        if !can_serve || reads_for_group && core.blocked.get(session).is_some() {
+            core.blocked.skip_alike();
         }
     }
     false
 }
 
 /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
-pub(super) fn is_held_back(host: &(impl Unblock + Admit), wait: &Blocked) -> bool {
-    host.check_owner(Demand::resumed(wait.command), host.slot_transfer(wait.slot).is_sending).is_err()
+pub(super) fn is_held_back(core: &Core, wait: &Blocked) -> bool {
+    core.check_owner(Demand::resumed(wait.command), core.slot_transfer(wait.slot).is_sending).is_err()
 }
 
 /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
-pub fn rerun_blocked(host: &mut impl ServeBlocked, session: SessionId) {
-    as_sender_of(host, session, |host| rerun(host, session));
+pub fn rerun_blocked(core: &mut Core, session: SessionId) {
+    as_sender_of(core, session, |core| rerun(core, session));
 }
 
 /// Runs `work` for a blocked command. A large RESTORE of a slot migration runs like the other commands of its source.
-pub(super) fn as_sender_of<H: ServeBlocked, R>(
-    host: &mut H,
-    session: SessionId,
-    work: impl FnOnce(&mut H) -> R,
-) -> R {
-    match host.blocked().get(session).filter(|wait| wait.payload().is_some()).map(|wait| wait.slot) {
-        Some(slot) if host.slot_transfer(slot).is_importing => {
-            with_expired_keys(host, ExpiredKeys::Keep, work)
+pub(super) fn as_sender_of<R>(core: &mut Core, session: SessionId, work: impl FnOnce(&mut Core) -> R) -> R {
+    match core.blocked.get(session).filter(|wait| wait.payload().is_some()).map(|wait| wait.slot) {
+        Some(slot) if core.slot_transfer(slot).is_importing => {
+            with_expired_keys(core, ExpiredKeys::Keep, work)
         }
-        _ => work(host),
+        _ => work(core),
     }
 }
 
-fn rerun(host: &mut impl ServeBlocked, session: SessionId) {
-    let Some(wait) = host.blocked().get(session).filter(|wait| !wait.is_cross_core()) else { return };
-    if is_held_back(host, wait) {
+fn rerun(core: &mut Core, session: SessionId) {
+    let Some(wait) = core.blocked.get(session).filter(|wait| !wait.is_cross_core()) else { return };
+    if is_held_back(core, wait) {
         probe::mark(Mark::BlockedClientIsHeldBack);
-        return host.postponed_mut().push(Postponed::Wait(session));
+        return core.postponed.push(Postponed::Wait(session));
     }
-    run_again(host, session, None);
+    run_again(core, session, None);
 }
 
 /// Runs a blocked command that nothing holds back. If this core has taken its claim, it finds a key in the slot `claimed`.
-pub(super) fn run_again(host: &mut impl ServeBlocked, session: SessionId, claimed: Option<Slot>) {
-    let Some(wait) = host.blocked().get(session) else { return };
+pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slot>) {
+    let Some(wait) = core.blocked.get(session) else { return };
     let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;
     let args = wait.args.clone();
     let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
     let args = Args::from_buffers(&words, &args);
-    if claimed.is_none() && follow_migrated_keys(host, session, slot, &args) {
+    if claimed.is_none() && follow_migrated_keys(core, session, slot, &args) {
         return;
     }
     let mut reply = Reply::new(proto);
     let mark = reply.mark();
-    let Waiters { telemetry, clients, .. } = host.waiters();
+    let Waiters { telemetry, clients, .. } = core.waiters();
     let (interrupted, log_mark) = (telemetry.begin_request(request_bytes), telemetry.log_mark());
     clients.begin_resumed(session);
-    host.invalidator().hold_invalidations(session);
-    let (outcome, end) = match permit_session(host, context, command, &args) {
+    core.invalidator().hold_invalidations(session);
+    let (outcome, end) = match permit_session(core, context, command, &args) {
         Ok(()) => {
-            claimed.inspect(|slot| host.waiters().telemetry.bill_slot(*slot));
+            claimed.inspect(|slot| core.waiters().telemetry.bill_slot(*slot));
             let slot = claimed.is_none().then_some(slot);
-            (host.run_data(&mut reply, command, &args, slot, context), WaitResult::Ran)
+            (core.run_data(&mut reply, command, &args, slot, context), WaitResult::Ran)
         }
-        Err(error) => (host.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
+        Err(error) => (core.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
-        host.blocked_command_failed(session, &error);
-        host.waiters().telemetry.fail(&mut reply, mark, &error);
+        core.blocked_command_failed(session, &error);
+        core.waiters().telemetry.fail(&mut reply, mark, &error);
     }
-    host.log_clients().set_log_client(session, log_mark);
+    core.log_clients().set_log_client(session, log_mark);
     assert!(claimed.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
     if !reply.is_empty() {
-        finish_blocked(host, session, &reply, end);
+        finish_blocked(core, session, &reply, end);
     }
-    host.invalidator().release_invalidations();
-    host.pusher().end_resumed();
-    host.waiters().telemetry.resume_request(interrupted);
+    core.invalidator().release_invalidations();
+    core.pusher().end_resumed();
+    core.waiters().telemetry.resume_request(interrupted);
 }
 
 /// Ends the waits that the passing of time ends: claims that became due, and timeouts.
-pub fn time_out_blocked(host: &mut impl ServeBlocked) {
-    if host.pause().until_ms(host.env().now_ms()).is_none() && !host.scripting().is_busy() {
-        let claimers: Vec<SessionId> = host.blocked().claimers().collect();
-        claimers.into_iter().for_each(|session| rerun_blocked(host, session));
+pub fn time_out_blocked(core: &mut Core) {
+    if core.pause.until_ms(core.env.now_ms()).is_none() && !core.scripting.is_busy() {
+        let claimers: Vec<SessionId> = core.blocked.claimers().collect();
+        claimers.into_iter().for_each(|session| rerun_blocked(core, session));
     }
-    for session in host.blocked().timed_out(host.env().now_ms()) {
-        cancel_blocked(host, session, None);
+    for session in core.blocked.timed_out(core.env.now_ms()) {
+        cancel_blocked(core, session, None);
     }
 }

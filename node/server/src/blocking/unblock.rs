@@ -4,8 +4,9 @@ use commands::Error;
 use resp::Reply;
 
 use crate::blocking::clients::Scope;
-use crate::blocking::{Blocked, Unblock, WaitClaim, Waiters};
+use crate::blocking::{Blocked, WaitClaim, Waiters};
 use crate::client::connection::Client;
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
@@ -24,17 +25,17 @@ pub enum WaitResult {
 
 /// CLIENT UNBLOCK: ends a client's wait for keys or for replicas, if it has one here. Without an error, the client gets
 /// the reply of a timeout.
-pub fn unblock(host: &mut impl Unblock, session: SessionId, with_error: bool) {
+pub fn unblock(core: &mut Core, session: SessionId, with_error: bool) {
     let error = with_error.then_some(UNBLOCKED);
-    if !host.end_wait_for_replicas(session, error.as_ref()) && host.blocked().can_unblock(session) {
-        cancel_blocked(host, session, error.as_ref());
+    if !core.end_wait_for_replicas(session, error.as_ref()) && core.blocked.can_unblock(session) {
+        cancel_blocked(core, session, error.as_ref());
     }
 }
 
 /// Ends the waits of all clients for keys with `error`, as each sibling does at this moment. The clients in a blocking
 /// command are closed after their replies, so that they look for the new master.
-pub fn end_all_waits(host: &mut impl Unblock, error: &Error) {
-    let Waiters { mesh, clients, .. } = host.waiters();
+pub fn end_all_waits(core: &mut Core, error: &Error) {
+    let Waiters { mesh, clients, .. } = core.waiters();
     let waiting: Vec<_> =
         clients.iter().filter(|client| client.is_in_blocking_command()).map(Client::session).collect();
     for session in waiting {
@@ -45,27 +46,27 @@ pub fn end_all_waits(host: &mut impl Unblock, error: &Error) {
             mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: true });
         }
     }
-    for session in host.blocked().waiting_for_keys() {
-        cancel_blocked(host, session, Some(error));
+    for session in core.blocked.waiting_for_keys() {
+        cancel_blocked(core, session, Some(error));
     }
 }
 
 /// Ends the wait of a client that was killed, so that it takes nothing before it is removed.
-pub fn abandon_wait(host: &mut impl Unblock, index: u32) {
-    let session = host.waiters().clients.session_at(index);
-    unblock(host, session, false);
-    let Waiters { mesh, clients, .. } = host.waiters();
+pub fn abandon_wait(core: &mut Core, index: u32) {
+    let session = core.waiters().clients.session_at(index);
+    unblock(core, session, false);
+    let Waiters { mesh, clients, .. } = core.waiters();
     if clients.get(index).is_some_and(|client| client.awaits_sibling()) {
         mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: false });
     }
 }
 
 /// Ends a wait without running the command again: on timeout, or with `error`.
-pub(super) fn cancel_blocked(host: &mut impl Unblock, session: SessionId, error: Option<&Error>) {
+pub(super) fn cancel_blocked(core: &mut Core, session: SessionId, error: Option<&Error>) {
     if let Some(error) = error {
-        host.blocked_command_failed(session, error);
+        core.blocked_command_failed(session, error);
     }
-    let Waiters { telemetry, blocked, .. } = host.waiters();
+    let Waiters { telemetry, blocked, .. } = core.waiters();
     match blocked.get(session).and_then(Blocked::claim) {
         // It times out as soon as it has seen all its keys.
         Some(claim) if claim.is_searching() && error.is_none() => {
@@ -83,13 +84,13 @@ pub(super) fn cancel_blocked(host: &mut impl Unblock, session: SessionId, error:
     }
     let interrupted = telemetry.begin_request(wait.bytes);
     telemetry.bill_slot(wait.slot);
-    finish_blocked(host, session, &reply, WaitResult::Cancelled { failed: error.is_some() });
-    host.waiters().telemetry.resume_request(interrupted);
+    finish_blocked(core, session, &reply, WaitResult::Cancelled { failed: error.is_some() });
+    core.waiters().telemetry.resume_request(interrupted);
 }
 
 /// Removes a blocked command, counts it, and sends its reply.
-pub fn finish_blocked(host: &mut impl Unblock, session: SessionId, reply: &Reply, end: WaitResult) {
-    let mut waiters = host.waiters();
+pub fn finish_blocked(core: &mut Core, session: SessionId, reply: &Reply, end: WaitResult) {
+    let mut waiters = core.waiters();
     // Only the core that has taken its claim finishes a copy.
     let is_copy = waiters.blocked.get(session).is_some_and(Blocked::is_copy);
     let wait = if is_copy { waiters.blocked.remove(session) } else { waiters.remove_blocked(session) };
@@ -102,8 +103,8 @@ pub fn finish_blocked(host: &mut impl Unblock, session: SessionId, reply: &Reply
     };
     telemetry.bill_run_time(us);
     telemetry.finish_request(reply.len());
-    host.update_event_recording();
-    host.send_blocked_reply(context, reply, end != WaitResult::Refused);
+    core.update_event_recording();
+    core.send_blocked_reply(context, reply, end != WaitResult::Refused);
 }
 
 impl Waiters<'_> {

@@ -22,10 +22,10 @@ use crate::client::activity::Activity;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::client::options::Options;
-use crate::client::pause::Resume;
-use crate::client::permissions::{self, AccessControl, Authorize};
+use crate::client::permissions::{self, AccessControl};
 use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -199,21 +199,21 @@ view! {
         clients: &'a mut Clients,
         access: &'a AccessControl,
     }
-    pub trait HasMover { fn mover(&mut self); }
+    pub fn mover(&mut self);
 }
 
 /// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the
 /// siblings must just have been handled, so that a CLIENT LIST or CLIENT KILL among them has seen these connections.
-pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) {
-    host.mover().clients.keep_promises(ring);
-    for (session, core) in mem::take(&mut host.mover().clients.moves.leaving) {
-        let Mover { env, telemetry, mesh, clients, .. } = host.mover();
+pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
+    core.mover().clients.keep_promises(ring);
+    for (session, core_index) in mem::take(&mut core.mover().clients.moves.leaving) {
+        let Mover { env, telemetry, mesh, clients, .. } = core.mover();
         let Some(mut client) = clients.take(session) else { continue };
         if client.is_open() && client.endpoint.receiving {
             client.stop_receiving(ring);
-            clients.moves.leaving.push((session, core));
+            clients.moves.leaving.push((session, core_index));
             clients.put(client);
-        } else if env.process().client_moves().begin(core, env.bus_now())
+        } else if env.process().client_moves().begin(core_index, env.bus_now())
             && client.is_open()
             && !client.affinity.is_pinned
         {
@@ -221,12 +221,12 @@ pub fn send_leaving(host: &mut (impl HasMover + Resume), ring: &mut ClientRing) 
             telemetry.count_moved_client();
             clients.recv_rearm.retain(|index| *index != session.index);
             clients.remove(&mut client);
-            mesh.send(core, client.into_moving().into_message());
+            mesh.send(core_index, client.into_moving().into_message());
         } else {
             client.wait = Wait::Nothing;
             clients.put(client);
             clients.queue_flush(session.index);
-            end_move(host);
+            end_move(core);
         }
     }
 }
@@ -250,11 +250,11 @@ impl MovingClient {
 }
 
 /// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
-pub fn adopt_client(host: &mut (impl HasMover + Authorize + Resume), moving: MovingClient) {
-    permissions::update_users(host);
+pub fn adopt_client(core: &mut Core, moving: MovingClient) {
+    permissions::update_users(core);
     let MovingClient { socket, listener, addresses, id, login, options, activity, affinity, proto, input } =
         moving;
-    let Mover { env, clients, access, .. } = host.mover();
+    let Mover { env, clients, access, .. } = core.mover();
     if let Some(login) = access.login_as(login) {
         let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
         let mut client = Client::new(endpoint, login, env.now_ms());
@@ -265,13 +265,13 @@ pub fn adopt_client(host: &mut (impl HasMover + Authorize + Resume), moving: Mov
         clients.start_receiving(index);
         clients.queue_flush(index);
     }
-    end_move(host);
+    end_move(core);
 }
 
-fn end_move(host: &mut (impl HasMover + Resume)) {
-    let Mover { env, mesh, .. } = host.mover();
+fn end_move(core: &mut Core) {
+    let Mover { env, mesh, .. } = core.mover();
     if env.process().client_moves().end() {
         mesh.send_to_all(|| Message::RetryTransactions);
-        host.resume_paused();
+        core.resume_paused();
     }
 }

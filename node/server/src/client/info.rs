@@ -57,7 +57,7 @@ view! {
         replication: &'a Replication,
         shutdown: &'a CoreShutdown,
     }
-    pub trait HasClientInfo { fn client_info(&self); }
+    pub fn client_info(&self);
 }
 
 impl ClientInfo<'_> {

@@ -12,8 +12,8 @@ use runtime::log::{notice, warning};
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
-use crate::client::details::ClientDetails;
-use crate::process::env::{Env, HasEnv};
+use crate::core::Core;
+use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 
 view! {
@@ -23,31 +23,19 @@ view! {
         telemetry: &'a mut Telemetry,
         clients: &'a mut Clients,
     }
-    pub trait HasLimiter { fn limiter(&mut self); }
-}
-
-/// The output of a replica is the replication stream, which a higher subject keeps.
-pub trait ReplicaOutput {
-    /// The bytes of the stream that the replica at `index` has yet to get, and their limit.
-    fn replica_backlog(&self, index: u32) -> (u64, BufferLimit);
-
-    /// Puts the next part of the stream into the output of that replica, once everything before it was sent.
-    fn refill_replica(&mut self, index: u32);
-
-    /// A send to that replica has completed.
-    fn sent_to_replica(&mut self, index: u32);
+    pub fn limiter(&mut self);
 }
 
 /// Closes a client whose unsent replies exceed its output buffer limit.
 #[inline]
-pub(super) fn check_output(host: &mut (impl HasLimiter + ReplicaOutput), index: u32) {
-    let Limiter { env, clients, .. } = host.limiter();
+pub(super) fn check_output(core: &mut Core, index: u32) {
+    let Limiter { env, clients, .. } = core.limiter();
     let Some(client) = clients.get(index) else { return };
     let (unsent, limit) = match client.role() {
-        Role::Replica => host.replica_backlog(index),
+        Role::Replica => core.replica_backlog(index),
         _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
     };
-    let Limiter { env, clients, telemetry } = host.limiter();
+    let Limiter { env, clients, telemetry } = core.limiter();
     let Some(client) = clients.get_mut(index) else { return };
     if client.exceeds(limit, unsent as usize, env.now_ms()) && !client.is_closed() {
         close_slow_reader(client);
@@ -63,8 +51,8 @@ pub(super) fn close_slow_reader(client: &mut Client) {
 
 /// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too
 /// long.
-pub fn close_idle_clients(host: &mut (impl HasLimiter + ReplicaOutput)) {
-    let Limiter { env, clients, .. } = host.limiter();
+pub fn close_idle_clients(core: &mut Core) {
+    let Limiter { env, clients, .. } = core.limiter();
     let (timeout_ms, now_ms) = (u64::from(env.config().network.timeout) * 1000, env.now_ms());
     let is_idle = |client: &Client| {
         timeout_ms > 0
@@ -79,7 +67,7 @@ pub fn close_idle_clients(host: &mut (impl HasLimiter + ReplicaOutput)) {
         slow.extend((client.soft_limit_ms > 0).then(|| client.index()));
     }
     idle.into_iter().for_each(|index| clients.close(index));
-    slow.into_iter().for_each(|index| check_output(host, index));
+    slow.into_iter().for_each(|index| check_output(core, index));
 }
 
 impl Client {
@@ -97,27 +85,22 @@ impl Client {
     }
 }
 
-/// What measuring the memory of connections needs.
-pub trait MeasureClients: HasEnv + HasLimiter + ClientDetails {}
-
-impl<H: HasEnv + HasLimiter + ClientDetails> MeasureClients for H {}
-
 /// Measures a connection's memory after it was served, and updates the total.
 #[inline]
-pub fn count_client(host: &mut impl MeasureClients, client: &mut Client) {
-    if host.env().config().limits.maxmemory_clients != 0 {
-        measure(host, client);
+pub fn count_client(core: &mut Core, client: &mut Client) {
+    if core.env.config().limits.maxmemory_clients != 0 {
+        measure(core, client);
     }
 }
 
 /// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
 /// command runs is not among them, and is measured when its command ends.
-pub fn count_clients(host: &mut impl MeasureClients) {
-    let indexes: Vec<u32> = host.limiter().clients.iter().map(Client::index).collect();
+pub fn count_clients(core: &mut Core) {
+    let indexes: Vec<u32> = core.limiter().clients.iter().map(Client::index).collect();
     for index in indexes {
-        let Some(mut client) = host.limiter().clients.take_at(index) else { continue };
-        measure(host, &mut client);
-        host.limiter().clients.put(client);
+        let Some(mut client) = core.limiter().clients.take_at(index) else { continue };
+        measure(core, &mut client);
+        core.limiter().clients.put(client);
     }
 }
 
@@ -126,9 +109,9 @@ fn can_be_evicted(client: &Client) -> bool {
     !client.is_closed() && client.is_evictable()
 }
 
-fn measure(host: &mut impl MeasureClients, client: &mut Client) {
-    let bytes = if can_be_evicted(client) { host.client_memory(client) } else { 0 };
-    let total = &mut host.limiter().clients.client_bytes;
+fn measure(core: &mut Core, client: &mut Client) {
+    let bytes = if can_be_evicted(client) { core.client_memory(client) } else { 0 };
+    let total = &mut core.limiter().clients.client_bytes;
     *total += bytes as u64;
     *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
 }

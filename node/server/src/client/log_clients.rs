@@ -19,7 +19,7 @@ view! {
         mesh: &'a mut Mesh,
         clients: &'a Clients,
     }
-    pub trait HasLogClients { fn log_clients(&mut self); }
+    pub fn log_clients(&mut self);
 }
 
 impl LogClients<'_> {

@@ -29,7 +29,6 @@ pub mod assembly;
 mod buffers;
 pub mod call;
 pub mod connection;
-pub mod details;
 mod endpoint;
 pub mod exec_context;
 pub mod gather;
@@ -105,8 +104,6 @@ pub struct Clients {
     pushed: Pushed,
     moves: Moves,
 }
-
-part!(pub trait HasClients { fn clients / clients_mut -> Clients });
 
 impl Clients {
     /// No connections yet, on core `index` of `cores`.

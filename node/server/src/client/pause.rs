@@ -66,8 +66,6 @@ pub struct Pause {
     throttles: u8,
 }
 
-part!(pub trait HasPause { fn pause / pause_mut -> Pause });
-
 impl Pause {
     /// Pauses until `until_ms`. A pause in force for the same reason can only become longer and stricter.
     pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope, now_ms: u64) {
@@ -153,15 +151,6 @@ impl Pause {
                     PauseScope::All => true,
                 }
     }
-}
-
-/// What the core does when a pause, or anything else that holds requests back, begins or ends.
-pub trait Resume {
-    /// Retries all requests that were held back. Those that must still wait are held back again.
-    fn resume_paused(&mut self);
-
-    /// Decides again whether expired keys are deleted, which depends on pauses and on the role of the core.
-    fn update_expired_keys_mode(&mut self);
 }
 
 #[cfg(test)]

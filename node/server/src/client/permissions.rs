@@ -15,9 +15,9 @@ use store::DbIndex;
 use crate::client::Clients;
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::details::ClientDetails;
 use crate::client::exec_context::ExecContext;
-use crate::process::env::{Env, HasEnv};
+use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::process::users::SharedUsers;
 use crate::telemetry::Telemetry;
@@ -88,8 +88,6 @@ pub struct AccessControl {
     pub(super) log: acl::Log,
 }
 
-part!(pub trait HasAccess { fn access / access_mut -> AccessControl });
-
 impl AccessControl {
     /// Starts with the newest users of the process.
     pub fn new(users: &SharedUsers) -> AccessControl {
@@ -145,13 +143,8 @@ view! {
         clients: &'a mut Clients,
         access: &'a mut AccessControl,
     }
-    pub trait HasAuthorizer { fn authorizer(&mut self); }
+    pub fn authorizer(&mut self);
 }
-
-/// What a permission check needs: ACL LOG describes the client that was denied something.
-pub trait Authorize: HasEnv + HasAuthorizer + ClientDetails {}
-
-impl<H: HasEnv + HasAuthorizer + ClientDetails> Authorize for H {}
 
 impl<'a> Authorizer<'a> {
     /// The users and the ACL log.
@@ -227,46 +220,40 @@ impl Client {
 }
 
 /// Logs a client in as `user` if the password is right.
-pub fn log_in(
-    host: &mut impl Authorize,
-    client: &mut Client,
-    args: &Args<'_>,
-    user: &[u8],
-    password: &[u8],
-) -> bool {
-    let Some(known) = host.authorizer().access.users.authenticate(user, password).cloned() else {
+pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8], password: &[u8]) -> bool {
+    let Some(known) = core.authorizer().access.users.authenticate(user, password).cloned() else {
         let event = Event {
             reason: Reason::Auth,
             context: context(client),
             object: args[0].to_vec(),
             username: user.to_vec(),
-            client: host.describe_client(client),
+            client: core.describe_client(client),
         };
-        host.authorizer().log_denial(event);
+        core.authorizer().log_denial(event);
         return false;
     };
-    client.login = Login::new(known, true, &host.authorizer().access.users);
+    client.login = Login::new(known, true, &core.authorizer().access.users);
     true
 }
 
 /// Logs in a Redis node that has proved to be of this cluster. It may only ask for slots.
-pub(super) fn log_in_node(host: &mut impl Authorize, client: &mut Client, name: &[u8]) {
+pub(super) fn log_in_node(core: &mut Core, client: &mut Client, name: &[u8]) {
     let (id, defaults) = (UserId::new(u32::MAX).expect("it is not 0"), Defaults { all_channels: false });
     let user = User::new(id, name, defaults).with_rules(&[b"on", b"+cluster|syncslots"], defaults);
     client.login =
-        Login::new(Arc::new(user.expect("the rules are valid")), true, &host.authorizer().access.users);
+        Login::new(Arc::new(user.expect("the rules are valid")), true, &core.authorizer().access.users);
 }
 
 /// The checks that only some commands or clients need. The caller skips them if none of them can fail, and
 /// counts an error as a rejected call.
 pub fn check_permissions(
-    host: &mut impl Authorize,
+    core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
     let row = &command;
-    if row.has(table::PROTECTED) && !client.is_allowed(host.env().config().security.enable_debug_command) {
+    if row.has(table::PROTECTED) && !client.is_allowed(core.env.config().security.enable_debug_command) {
         return Err(DEBUG_NOT_ALLOWED);
     }
     if client.login.access == Access::NotLoggedIn && !row.has(table::NO_AUTH) {
@@ -277,7 +264,7 @@ pub fn check_permissions(
         return Err(NOT_IN_MULTI);
     }
     if client.login.access != Access::Everything
-        && let Err(denial) = permit(host, client, command, args, context(client))
+        && let Err(denial) = permit(core, client, command, args, context(client))
     {
         return Err(Error::text(format!("NOPERM {}", denial.message(&client.login.user, &command))));
     }
@@ -286,7 +273,7 @@ pub fn check_permissions(
 
 /// Checks a command against the rules of the client's user. A denial is counted and logged.
 pub fn permit(
-    host: &mut impl Authorize,
+    core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
@@ -295,29 +282,29 @@ pub fn permit(
     let Err(denial) = client.login.user.check_in(client.next_db().into(), &command, args) else {
         return Ok(());
     };
-    let line = host.describe_client(client);
-    host.authorizer().note_denial(denial, &client.login.user, command, args, context, line);
+    let line = core.describe_client(client);
+    core.authorizer().note_denial(denial, &client.login.user, command, args, context, line);
     Err(denial)
 }
 
 /// Like [`permit`], for a blocked command that runs again. `user` is the user of a client on another core.
 pub fn permit_session(
-    host: &mut impl Authorize,
+    core: &mut Core,
     context: ExecContext,
     command: CommandRef,
     args: &Args<'_>,
 ) -> Result<(), Error> {
     let ExecContext { session, user, db, .. } = context;
-    let Some(user) = host.authorizer().user_of(session, user) else { return Err(NO_AUTH) };
+    let Some(user) = core.authorizer().user_of(session, user) else { return Err(NO_AUTH) };
     let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
-    let line = session_line(host, session);
-    host.authorizer().note_denial(denial, &user, command, args, Context::TopLevel, line);
+    let line = session_line(core, session);
+    core.authorizer().note_denial(denial, &user, command, args, Context::TopLevel, line);
     Err(Error::text(format!("NOPERM {}", denial.message(&user, &command))))
 }
 
 /// Like [`permit`], for a queued command when EXEC runs it: the rules may have changed since.
 pub fn permit_in_exec(
-    host: &mut impl Authorize,
+    core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
@@ -325,7 +312,7 @@ pub fn permit_in_exec(
     if client.login.access == Access::Everything {
         return Ok(());
     }
-    permit(host, client, command, args, Context::Multi).map_err(|denial| {
+    permit(core, client, command, args, Context::Multi).map_err(|denial| {
         let reason = match denial.reason {
             Reason::Command | Reason::Auth => "no permission to execute the command or subcommand",
             Reason::Database => "no permission to access the database",
@@ -341,7 +328,7 @@ pub fn permit_in_exec(
 
 /// Like [`permit`], for a command that a script calls with the permissions of `user`.
 pub fn permit_in_script(
-    host: &mut impl Authorize,
+    core: &mut Core,
     session: SessionId,
     user: Option<Arc<User>>,
     db: DbIndex,
@@ -350,61 +337,61 @@ pub fn permit_in_script(
 ) -> CommandResult {
     let user = user.ok_or(NO_AUTH)?;
     let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
-    let line = session_line(host, session);
-    host.authorizer().note_denial(denial, &user, command, args, Context::Script, line);
+    let line = session_line(core, session);
+    core.authorizer().note_denial(denial, &user, command, args, Context::Script, line);
     Err(Error::text(format!("ERR ACL failure in script: {}", denial.message(&user, &command))))
 }
 
 /// Counts and logs a denial that is found only when the command runs. Returns its error.
-pub fn refuse_call(host: &mut impl Authorize, call: &Call<'_>, denial: Denial) -> Error {
+pub fn refuse_call(core: &mut Core, call: &Call<'_>, denial: Denial) -> Error {
     let context = match () {
         () if call.client.is_internal() => Context::Script,
         () if call.may_block => Context::TopLevel,
         () => Context::Multi,
     };
-    let (user, line) = (call.client.user(), host.describe_client(call.client));
-    host.authorizer().note_denial(denial, user, call.command, call.args, context, line);
+    let (user, line) = (call.client.user(), core.describe_client(call.client));
+    core.authorizer().note_denial(denial, user, call.command, call.args, context, line);
     Error::text(format!("NOPERM {}", denial.message(user, &call.command)))
 }
 
 /// The description of a client for ACL LOG; empty for the client whose command is running.
-fn session_line(host: &mut impl Authorize, session: SessionId) -> String {
-    if session.core != host.env().index() {
+fn session_line(core: &mut Core, session: SessionId) -> String {
+    if session.core != core.env.index() {
         return format!("client {} of core {}", session.index, session.core);
     }
-    let Some(client) = host.authorizer().clients.take(session) else { return String::new() };
-    let line = host.describe_client(&client);
-    host.authorizer().clients.put(client);
+    let Some(client) = core.authorizer().clients.take(session) else { return String::new() };
+    let line = core.describe_client(&client);
+    core.authorizer().clients.put(client);
     line
 }
 
 /// Takes the newest users of the process if they have changed. Called once per event loop iteration, before its
 /// requests run.
 #[inline]
-pub fn update_users(host: &mut impl Authorize) {
-    if host.env().process().users().version() != host.authorizer().access.users_version {
-        adopt_users(host, None);
+pub fn update_users(core: &mut Core) {
+    if core.env.process().users().version() != core.authorizer().access.users_version {
+        adopt_users(core, None);
     }
 }
 
 /// Takes the newest users of the process. Closes clients whose user was deleted, and subscribers of channels that
 /// their user may no longer read. `running` is the client whose command is running: it gets its reply before it is
 /// closed.
-pub fn adopt_users(host: &mut impl Authorize, running: Option<&mut Client>) {
-    let (users, version) = host.env().process().users().newest();
-    let Authorizer { clients, access, .. } = host.authorizer();
+pub fn adopt_users(core: &mut Core, running: Option<&mut Client>) {
+    let (users, version) = core.env.process().users().newest();
+    let Authorizer { clients, access, .. } = core.authorizer();
     let before = std::mem::replace(&mut access.users, users.clone());
     access.users_version = version;
     let indexes: Vec<u32> = clients.iter().map(Client::index).collect();
     for index in indexes {
-        let Some(mut client) = host.authorizer().clients.take_at(index) else { continue };
-        if !refresh_user(host, &mut client, &users) {
+        let Some(mut client) = core.authorizer().clients.take_at(index) else { continue };
+        if !refresh_user(core, &mut client, &users) {
             client.shut();
         }
-        host.authorizer().clients.put(client);
+        core.authorizer().clients.put(client);
     }
     if let Some(client) = running
-        && !refresh_user(host, client, &users)
+        && !refresh_user(core, client, &users)
     {
         client.close_after_reply();
     }
@@ -412,7 +399,7 @@ pub fn adopt_users(host: &mut impl Authorize, running: Option<&mut Client>) {
 }
 
 /// Updates a client's user. Returns whether the client may stay connected.
-fn refresh_user(host: &impl ClientDetails, client: &mut Client, users: &Users) -> bool {
+fn refresh_user(core: &Core, client: &mut Client, users: &Users) -> bool {
     let before = client.user();
     let Some(user) = users.get(before.name()).filter(|user| user.id() == before.id()) else {
         client.login = Login::new(users.default_user().clone(), false, users);
@@ -420,7 +407,7 @@ fn refresh_user(host: &impl ClientDetails, client: &mut Client, users: &Users) -
     };
     let stays = Arc::ptr_eq(user, before)
         || user.allows_channels_of(before)
-        || host.allows_subscriptions(client, user);
+        || core.allows_subscriptions(client, user);
     client.login = Login::new(user.clone(), client.login.authenticated, users);
     stays
 }

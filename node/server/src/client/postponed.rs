@@ -31,8 +31,6 @@ pub struct PostponedWork {
     is_due: bool,
 }
 
-part!(pub trait HasPostponed { fn postponed / postponed_mut -> PostponedWork });
-
 impl PostponedWork {
     /// Keeps a forwarded command.
     pub fn push_frames(&mut self, session: SessionId, frames: &[u8]) {

@@ -25,7 +25,7 @@ view! {
         telemetry: &'a mut Telemetry,
         clients: &'a mut Clients,
     }
-    pub trait HasPusher { fn pusher(&mut self); }
+    pub fn pusher(&mut self);
 }
 
 /// The memory of unsent messages, in bytes. Only that which an output buffer limit bounds is counted.

@@ -27,11 +27,11 @@ use runtime::log::{verbose, warning};
 use rustls::ClientConfig;
 use socket2::SockRef;
 
-use crate::cluster_node::{ClusterEvents, ClusterNode};
+use crate::cluster_node::ClusterNode;
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::settings;
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 use crate::tls;
 use crate::tls::channel::Channel;
 
@@ -158,7 +158,7 @@ view! {
         cluster: &'a mut Cluster,
         node: &'a mut ClusterNode,
     }
-    pub trait HasBusDriver { fn bus_driver(&mut self); }
+    pub fn bus_driver(&mut self);
 }
 
 impl BusDriver<'_> {
@@ -178,42 +178,37 @@ impl BusDriver<'_> {
     }
 }
 
-/// What the tasks of the bus need.
-pub trait BusHost: Spawn + HasBusDriver + ClusterEvents {}
-
-impl<H: Spawn + HasBusDriver + ClusterEvents> BusHost for H {}
-
 /// Connects `link` to the bus port of another node, and reports the outcome to the cluster state machine.
-pub fn connect_link(host: &mut impl BusHost, link: LinkId, ip: String, port: u16) {
-    let bus = host.bus_driver();
+pub fn connect_link(core: &mut Core, link: LinkId, ip: String, port: u16) {
+    let bus = core.bus_driver();
     bus.node.bus.add(link);
     let (limit, tls) =
         (Duration::from_millis(bus.env.config().cluster.node_timeout.max(1)), bus.tls.to_nodes());
-    host.spawn(move |host| connect(host, link, (ip, port), limit, tls));
+    core.spawn(move |core| connect(core, link, (ip, port), limit, tls));
 }
 
 /// Accepts bus connections on `listeners`.
-pub fn open(host: &Rc<RefCell<impl BusHost>>, listeners: Vec<OwnedFd>) {
+pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
     for listener in listeners {
         let address = SockRef::from(&listener).local_addr().ok().and_then(|address| address.as_socket());
-        host.borrow_mut().bus_driver().node.bus.addresses.extend(address.map(|address| address.ip()));
-        executor::spawn_local(accept(host.clone(), Listener::new(listener)));
+        core.borrow_mut().bus_driver().node.bus.addresses.extend(address.map(|address| address.ip()));
+        executor::spawn_local(accept(core.clone(), Listener::new(listener)));
     }
 }
 
-async fn accept(host: Rc<RefCell<impl BusHost>>, listener: Listener) {
+async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
     loop {
         match listener.accept().await {
             Ok(stream) => {
                 let (peer, local) = stream.ips();
-                let mut borrowed = host.borrow_mut();
+                let mut borrowed = core.borrow_mut();
                 let mut bus = borrowed.bus_driver();
                 let now = bus.env.bus_now();
                 let Ok(stream) = Channel::accepted(stream, bus.tls.for_links()) else {
                     continue;
                 };
                 if let Some(link) = bus.cluster.link_accepted(&peer, &local, now) {
-                    start_link(&host, bus.node, link, stream);
+                    start_link(&core, bus.node, link, stream);
                 }
                 bus.wake_cron();
             }
@@ -226,7 +221,7 @@ async fn accept(host: Rc<RefCell<impl BusHost>>, listener: Listener) {
 }
 
 async fn connect(
-    host: Rc<RefCell<impl BusHost>>,
+    core: Rc<RefCell<Core>>,
     link: LinkId,
     (ip, port): (String, u16),
     limit: Duration,
@@ -234,12 +229,12 @@ async fn connect(
 ) {
     let connected = match executor::resolve(&ip, port).await {
         Ok(address) => {
-            let source = host.borrow_mut().bus_driver().source_address(address.ip());
+            let source = core.borrow_mut().bus_driver().source_address(address.ip());
             Channel::connect(address, source, limit, tls).await
         }
         Err(e) => Err(e),
     };
-    let mut borrowed = host.borrow_mut();
+    let mut borrowed = core.borrow_mut();
     let mut bus = borrowed.bus_driver();
     if !bus.node.bus.end_attempt(link) {
         return; // The cluster state machine closed the link meanwhile.
@@ -248,7 +243,7 @@ async fn connect(
     match connected {
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
-            start_link(&host, bus.node, link, stream);
+            start_link(&core, bus.node, link, stream);
             bus.cluster.link_connected(link, &local, now);
         }
         Err(e) => {
@@ -264,18 +259,18 @@ async fn connect(
 }
 
 /// Registers an open link and starts its two tasks.
-fn start_link(host: &Rc<RefCell<impl BusHost>>, node: &mut ClusterNode, link: LinkId, stream: Channel) {
+fn start_link(core: &Rc<RefCell<Core>>, node: &mut ClusterNode, link: LinkId, stream: Channel) {
     let outgoing = node.bus.add(link);
-    executor::spawn_local(write(host.clone(), link, outgoing, stream.duplicate()));
-    executor::spawn_local(read(host.clone(), link, stream));
+    executor::spawn_local(write(core.clone(), link, outgoing, stream.duplicate()));
+    executor::spawn_local(read(core.clone(), link, stream));
 }
 
-async fn read(host: Rc<RefCell<impl BusHost>>, link: LinkId, mut stream: Channel) {
+async fn read(core: Rc<RefCell<Core>>, link: LinkId, mut stream: Channel) {
     let mut buffer = vec![0; READ_BYTES];
     loop {
         // A read error ends the link like a regular close.
         let len = stream.read(&mut buffer).await.unwrap_or(0);
-        if !on_received(&mut *host.borrow_mut(), link, &buffer[..len]) {
+        if !on_received(&mut core.borrow_mut(), link, &buffer[..len]) {
             return; // The cluster state machine closed the link.
         }
         if len == 0 {
@@ -289,12 +284,12 @@ async fn read(host: Rc<RefCell<impl BusHost>>, link: LinkId, mut stream: Channel
 ///
 /// The resulting effects are applied in the next event loop iteration, for all links together. So `nodes.conf` is saved
 /// once, not once per link.
-fn on_received(host: &mut impl BusHost, link: LinkId, data: &[u8]) -> bool {
-    if !host.bus_driver().node.bus.has(link) {
+fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
+    if !core.bus_driver().node.bus.has(link) {
         return false;
     }
-    host.update_cluster_facts();
-    let mut bus = host.bus_driver();
+    core.update_cluster_facts();
+    let mut bus = core.bus_driver();
     let now = bus.env.bus_now();
     if data.is_empty() {
         bus.node.bus.close(link);
@@ -306,14 +301,14 @@ fn on_received(host: &mut impl BusHost, link: LinkId, data: &[u8]) -> bool {
     true
 }
 
-async fn write(host: Rc<RefCell<impl BusHost>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
+async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
     while let Some(bytes) = outgoing.next().await {
         let written = future::or(outgoing.closing(), stream.write_all(&bytes)).await;
         if written.is_err() {
             break;
         }
         let backlog = outgoing.sent(bytes.len());
-        host.borrow_mut().bus_driver().cluster.set_link_backlog(link, backlog);
+        core.borrow_mut().bus_driver().cluster.set_link_backlog(link, backlog);
     }
     // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
     stream.shut();

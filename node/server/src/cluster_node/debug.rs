@@ -4,7 +4,7 @@ use cluster::Cluster;
 use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
-use crate::cluster_node::ClusterEvents;
+use crate::core::Core;
 use crate::process::env::Env;
 
 view! {
@@ -13,33 +13,33 @@ view! {
         env: &'a Env,
         cluster: &'a mut Cluster,
     }
-    pub trait HasBusDebugger { fn bus_debugger(&mut self); }
+    pub fn bus_debugger(&mut self);
 }
 
 /// DEBUG DROP-CLUSTER-PACKET-FILTER packet-type
-pub fn drop_packets(host: &mut impl HasBusDebugger, call: &mut Call<'_>) -> CommandResult {
+pub fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let kind = match call.args.integer(2)? {
         -2 => Some(Cluster::ALL_PACKETS),
         kind => u16::try_from(kind).ok(),
     };
-    host.bus_debugger().cluster.debug_drop_packets(kind);
+    core.bus_debugger().cluster.debug_drop_packets(kind);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1
-pub fn close_link_on_drop(host: &mut impl HasBusDebugger, closes: bool) {
-    host.bus_debugger().cluster.debug_close_link_on_drop(closes);
+pub fn close_link_on_drop(core: &mut Core, closes: bool) {
+    core.bus_debugger().cluster.debug_close_link_on_drop(closes);
 }
 
 /// DEBUG CLUSTERLINK KILL to|from|all node-id
-pub fn kill_link(host: &mut (impl HasBusDebugger + ClusterEvents), call: &mut Call<'_>) -> CommandResult {
+pub fn kill_link(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (direction, id) = (String::from_utf8_lossy(call.args[3]), String::from_utf8_lossy(call.args[4]));
-    let BusDebugger { env, cluster } = host.bus_debugger();
+    let BusDebugger { env, cluster } = core.bus_debugger();
     cluster
         .debug_kill_links(&direction, &id, env.bus_now())
         .map_err(|error| Error::text(error.to_string()))?;
-    host.apply_cluster_effects();
+    core.apply_cluster_effects();
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! CLUSTER: passes subcommands to the cluster state machine and writes its results as RESP.
 //!
 //! Replies to commands that change the cluster wait until `nodes.conf` is saved. Some changes also have effects on this
-//! core's clients, slots and siblings: see [`ClusterEvents::cluster_changed`].
+//! core's clients, slots and siblings: see [`Core::cluster_changed`].
 
 use base::{NodeId, Slot, key_slot};
 use cluster::{Cluster, Keys, Owner, SetSlot};
@@ -12,11 +12,11 @@ use store::{Databases, Keyspace};
 
 use crate::client::Clients;
 use crate::client::call::Call;
-use crate::cluster_node::{ClusterEvents, ClusterNode, HasCluster, HasClusterNode, route};
-use crate::keyspace::{Data, HasData};
+use crate::cluster_node::{ClusterNode, route};
+use crate::core::Core;
+use crate::keyspace::Data;
 use crate::mesh::Mesh;
-use crate::migration::info::HasMigrationInfo;
-use crate::migration::{HasStepDetector, MigrateHost, Migration, await_other_holder, note_listed_keys};
+use crate::migration::{Migration, await_other_holder, note_listed_keys};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
@@ -58,55 +58,46 @@ view! {
         replication: &'a mut Replication,
         migration: &'a Migration,
     }
-    pub trait HasClusterAdmin { fn cluster_admin(&mut self); }
-}
-
-/// What a change of the cluster needs from other subjects.
-pub trait ChangeHost: HasClusterAdmin + MigrateHost {
-    /// Gives `slot` with its keys to the sibling `to`.
-    fn hand_over_slot(&mut self, slot: Slot, to: u16) -> CommandResult;
-
-    /// Connects to the master again, after replication was stopped.
-    fn restart_replication(&mut self);
+    pub fn cluster_admin(&mut self);
 }
 
 /// The subcommands that change the cluster, and COUNT-FAILURE-REPORTS. The cluster state machine parses their
 /// arguments. The reply waits until the changes are saved in `nodes.conf`, so a confirmed change survives a crash.
-pub fn change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
+pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     const REFUSED: Error =
         Error::new("MISCONF Errors writing the cluster config file. Nothing was changed. Check server logs.");
     const NOT_SAVED: Error = Error::new(
         "MISCONF Errors writing the cluster config file. The change is made, but not saved yet. Check server logs.",
     );
     if matches!(call.kind, ServerCommand::ClusterCountFailureReports) {
-        return run_change(host, call);
+        return run_change(core, call);
     }
     // What the master sends must be applied.
     let may_fail = !call.client.is_master();
-    if may_fail && host.cluster_admin().node.cannot_save() {
+    if may_fail && core.cluster_admin().node.cannot_save() {
         return Err(REFUSED);
     }
-    host.cluster_admin().node.nodes_file.set_resharding(call.kind == ServerCommand::ClusterSetslot);
+    core.cluster_admin().node.nodes_file.set_resharding(call.kind == ServerCommand::ClusterSetslot);
     let mark = call.client.reply_mut().mark();
-    let outcome = run_change(host, call);
+    let outcome = run_change(core, call);
     if outcome.is_ok()
         && matches!(call.kind, ServerCommand::ClusterReplicate)
-        && host.cluster_admin().replication.is_stopped()
+        && core.cluster_admin().replication.is_stopped()
     {
-        host.restart_replication();
+        core.restart_replication();
     }
-    if may_fail && host.cluster_admin().node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
+    if may_fail && core.cluster_admin().node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
         call.client.reply_mut().truncate(mark);
         return Err(NOT_SAVED);
     }
-    call.client.await_save(host.cluster_admin().node.nodes_file.save_to_await());
+    call.client.await_save(core.cluster_admin().node.nodes_file.save_to_await());
     outcome
 }
 
 /// CLUSTER FAILOVER [FORCE | TAKEOVER]. On the ingress each core runs a part, and those take over that stand for a
 /// master in another process.
-pub fn failover(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
-    let ClusterAdmin { env, mesh, cluster, .. } = host.cluster_admin();
+pub fn failover(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let ClusterAdmin { env, mesh, cluster, .. } = core.cluster_admin();
     match call.part {
         // A script that runs on one core cannot reach the others.
         None if call.client.is_ingress() && mesh.cores() > 1 => Err(NOT_ON_INGRESS),
@@ -118,15 +109,15 @@ pub fn failover(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResul
             call.client.reply_mut().ok();
             Ok(())
         }
-        _ => change(host, call),
+        _ => change(core, call),
     }
 }
 
-fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult {
+fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
     let is_for_one_node = call.command.cross_core == CrossCore::OwnPort;
-    let mut admin = host.cluster_admin();
+    let mut admin = core.cluster_admin();
     if call.client.is_ingress() && admin.mesh.cores() > 1 && is_for_one_node {
         return Err(NOT_ON_INGRESS);
     }
@@ -158,7 +149,7 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
         }
     }
     if let Some((slot, to)) = admin.handover_target(call) {
-        host.hand_over_slot(slot, to)?;
+        core.hand_over_slot(slot, to)?;
         call.client.reply_mut().ok();
         return Ok(());
     }
@@ -174,9 +165,9 @@ fn run_change(host: &mut impl ChangeHost, call: &mut Call<'_>) -> CommandResult 
     if admin.cluster.myself().slots.len() < slots && call.kind != ServerCommand::ClusterSetslot {
         admin.replication.break_process_history();
     }
-    host.cluster_changed();
+    core.cluster_changed();
     if let (Some(slot), Some(Ok(_)), true) = (split, &answer, call.may_block) {
-        await_other_holder(host, call, slot);
+        await_other_holder(core, call, slot);
         return Ok(());
     }
     let reply = call.client.reply_mut();
@@ -298,19 +289,15 @@ pub fn stream_set_slot(replication: &mut Replication, slot: Slot, action: SetSlo
 ///
 /// # Errors
 /// The cluster has changed meanwhile and does not allow it any more.
-pub fn finish_set_slot(
-    host: &mut (impl HasClusterAdmin + ClusterEvents),
-    words: &[String],
-    session: SessionId,
-) -> Result<(), Error> {
+pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) -> Result<(), Error> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-        check_not_migrating(host.cluster_admin().migration, slot)?;
+        check_not_migrating(core.cluster_admin().migration, slot)?;
     }
     let client = cluster::Client { description: "", is_master: false };
-    let answer = host.cluster_admin().run(&words, client);
-    host.cluster_changed();
-    let ClusterAdmin { clients, node, .. } = host.cluster_admin();
+    let answer = core.cluster_admin().run(&words, client);
+    core.cluster_changed();
+    let ClusterAdmin { clients, node, .. } = core.cluster_admin();
     if let Some(client) = clients.of_mut(session) {
         client.await_save(node.nodes_file.save_to_await());
     }
@@ -321,37 +308,37 @@ pub fn finish_set_slot(
 }
 
 /// CLUSTER INFO
-pub fn info(host: &(impl HasCluster + HasMigrationInfo), call: &mut Call<'_>) -> CommandResult {
-    let (mut text, mut fields) = (host.cluster().info_text(), Fields::default());
-    host.migration_info().add_tasks(&mut fields);
+pub fn info(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let (mut text, mut fields) = (core.cluster.info_text(), Fields::default());
+    core.migration_info().add_tasks(&mut fields);
     fields.write(&mut text);
     call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
 
 /// CLUSTER NODES
-pub fn nodes(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    let text = host.cluster().nodes_text(call.client.transport());
+pub fn nodes(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let text = core.cluster.nodes_text(call.client.transport());
     call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
 
 /// CLUSTER MYID
-pub fn myid(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().bulk(host.cluster().my_id().as_bytes());
+pub fn myid(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().bulk(core.cluster.my_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER MYSHARDID
-pub fn myshardid(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().bulk(host.cluster().my_shard_id().as_bytes());
+pub fn myshardid(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().bulk(core.cluster.my_shard_id().as_bytes());
     Ok(())
 }
 
 /// CLUSTER REPLICAS | SLAVES node
-pub fn replicas(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
+pub fn replicas(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let id = String::from_utf8_lossy(call.args[2]);
-    let lines = host.cluster().replicas_of(&id, call.client.transport());
+    let lines = core.cluster.replicas_of(&id, call.client.transport());
     let lines = lines.map_err(|e| Error::text(e.to_string()))?;
     call.client.reply_mut().array(lines.len());
     lines.iter().for_each(|line| call.client.reply_mut().bulk(line.as_bytes()));
@@ -378,37 +365,37 @@ fn visible_keys(keys: &Databases, call: &Call<'_>, slot: Slot) -> usize {
 }
 
 /// CLUSTER COUNTKEYSINSLOT slot
-pub fn countkeysinslot(host: &impl HasData, call: &mut Call<'_>) -> CommandResult {
+pub fn countkeysinslot(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let slot = slot_argument(call, 2).map_err(|_| Error::new("ERR Invalid slot"))?;
-    let count = visible_keys(host.data().keys(), call, slot);
+    let count = visible_keys(core.data.keys(), call, slot);
     call.client.reply_mut().integer(count as i64);
     Ok(())
 }
 
 /// CLUSTER GETKEYSINSLOT slot count
-pub fn getkeysinslot(host: &mut (impl HasData + HasStepDetector), call: &mut Call<'_>) -> CommandResult {
+pub fn getkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
-    let listed = count.min(visible_keys(host.data().keys(), call, slot));
+    let listed = count.min(visible_keys(core.data.keys(), call, slot));
     call.client.reply_mut().array(listed);
     let reply = call.client.reply_mut();
-    host.data().keys().keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
+    core.data.keys().keys_in_slot(slot, listed, |entry| reply.bulk(entry.key()));
     let session = call.part.map_or(call.client.session(), |(session, _)| session);
-    note_listed_keys(host, session, slot, count);
+    note_listed_keys(core, session, slot, count);
     Ok(())
 }
 
 /// CLUSTER SLOTS
-pub fn slots(host: &mut (impl HasCluster + HasClusterNode), call: &mut Call<'_>) -> CommandResult {
-    let shards = host.cluster().slots_view(call.client.transport());
-    host.node_mut().slots_reply.write(shards, call.client.reply_mut());
+pub fn slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let shards = core.cluster.slots_view(call.client.transport());
+    core.node.slots_reply.write(shards, call.client.reply_mut());
     Ok(())
 }
 
 /// CLUSTER SHARDS
-pub fn shards(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    let shards = host.cluster().shards_view(call.client.transport());
+pub fn shards(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let shards = core.cluster.shards_view(call.client.transport());
     let reply = call.client.reply_mut();
     reply.array(shards.len());
     for shard in &shards {
@@ -461,8 +448,8 @@ fn shard_node(reply: &mut Reply, node: &cluster::ShardNode) {
 }
 
 /// CLUSTER LINKS
-pub fn links(host: &impl HasCluster, call: &mut Call<'_>) -> CommandResult {
-    let links = host.cluster().links_view();
+pub fn links(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let links = core.cluster.links_view();
     let reply = call.client.reply_mut();
     reply.array(links.len());
     for link in &links {

@@ -11,7 +11,7 @@ view! {
         env: &'a Env,
         cluster: &'a Cluster,
     }
-    pub trait HasClusterInfo { fn cluster_info(&self); }
+    pub fn cluster_info(&self);
 }
 
 impl ClusterInfo<'_> {

@@ -31,7 +31,6 @@ mod tests;
 pub mod unsynced_file;
 
 pub use bus::connect_link;
-use cluster::Cluster;
 pub use seeds::meet_seeds;
 
 use crate::cluster_node::bus::Bus;
@@ -87,19 +86,4 @@ impl ClusterNode {
     pub fn forget_promotion(&mut self) {
         self.promoted_at = None;
     }
-}
-
-part!(pub trait HasCluster { fn cluster / cluster_mut -> Cluster });
-part!(pub trait HasClusterNode { fn node / node_mut -> ClusterNode });
-
-/// What the core does when the cluster state machine has decided something, or needs to know something.
-pub trait ClusterEvents {
-    /// Applies all effects that the state machine has queued, in order.
-    fn apply_cluster_effects(&mut self);
-
-    /// Applies the effects, then updates everything that depends on the owners of slots or on the node's ID.
-    fn cluster_changed(&mut self);
-
-    /// Tells the state machine how far replication has come, and who may use the bus.
-    fn update_cluster_facts(&mut self);
 }

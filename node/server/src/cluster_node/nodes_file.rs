@@ -42,7 +42,7 @@ view! {
         cluster: &'a mut Cluster,
         node: &'a mut ClusterNode,
     }
-    pub trait HasNodesWriter { fn nodes_writer(&mut self); }
+    pub fn nodes_writer(&mut self);
 }
 
 impl NodesWriter<'_> {

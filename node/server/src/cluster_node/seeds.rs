@@ -8,9 +8,9 @@ use runtime::executor;
 use runtime::log::{verbose, warning};
 
 use crate::cluster_node::ClusterNode;
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 
 /// Time between lookups while the cluster is down, ms.
 const RETRY_MS: u64 = 1000;
@@ -25,12 +25,12 @@ view! {
         cluster: &'a mut Cluster,
         node: &'a mut ClusterNode,
     }
-    pub trait HasSeedFinder { fn seed_finder(&mut self); }
+    pub fn seed_finder(&mut self);
 }
 
 /// Starts to look up all seeds if that is due.
-pub fn meet_seeds(host: &mut (impl Spawn + HasSeedFinder)) {
-    let SeedFinder { env, cluster, node, .. } = host.seed_finder();
+pub fn meet_seeds(core: &mut Core) {
+    let SeedFinder { env, cluster, node, .. } = core.seed_finder();
     let (seeds, is_first) = (&env.config().ringmaster.cluster_seeds, node.seeds_due == 0);
     if seeds.is_empty() || env.bus_now() < node.seeds_due || !(is_first || cluster.misses_peers()) {
         return;
@@ -38,14 +38,14 @@ pub fn meet_seeds(host: &mut (impl Spawn + HasSeedFinder)) {
     let seeds = seeds.iter().filter_map(|seed| Seed::parse(seed)).collect();
     node.seeds_due = u64::MAX;
     let warns = is_first && env.index() == 0;
-    host.spawn(move |host| meet(host, seeds, warns));
+    core.spawn(move |core| meet(core, seeds, warns));
 }
 
-async fn meet(host: Rc<RefCell<impl HasSeedFinder>>, seeds: Vec<Seed>, warns: bool) {
+async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
     for Seed { host: name, ports } in seeds {
         let addresses = executor::resolve_all(&name).await;
-        let mut host = host.borrow_mut();
-        let SeedFinder { env, scheduler, cluster, .. } = host.seed_finder();
+        let mut core = core.borrow_mut();
+        let SeedFinder { env, scheduler, cluster, .. } = core.seed_finder();
         let ports = ports.unwrap_or((env.config().main_port(), env.process().cores()[0].bus_port()));
         let now = env.bus_now();
         match addresses {
@@ -55,7 +55,7 @@ async fn meet(host: Rc<RefCell<impl HasSeedFinder>>, seeds: Vec<Seed>, warns: bo
         }
         scheduler.wake_cron_before(cluster.next_deadline());
     }
-    let mut host = host.borrow_mut();
-    let SeedFinder { env, cluster, node, .. } = host.seed_finder();
+    let mut core = core.borrow_mut();
+    let SeedFinder { env, cluster, node, .. } = core.seed_finder();
     node.seeds_due = env.bus_now() + if cluster.is_ok() { SLOW_RETRY_MS } else { RETRY_MS };
 }

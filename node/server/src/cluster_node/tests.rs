@@ -5,8 +5,6 @@ use std::fs;
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Owner};
 
-use super::maintenance::HasMaintenanceNotifier;
-use super::nodes_file::HasNodesWriter;
 use super::route::{self, KeysPresent, Route, RouteFlags};
 use super::unsynced_file;
 use crate::core::Core;

@@ -5,9 +5,8 @@ use commands::table::{CommandRef, Flags};
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
 
-use crate::client::call::Call;
-use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::core::Core;
 
 const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
 
@@ -65,54 +64,10 @@ impl Obstacle {
 /// The refusal of a command that needs memory.
 pub const OUT_OF_MEMORY: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
 
-/// Asks whether a command may run on this core. The rules are in `exec::admission`.
-pub trait Admit {
-    /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
-    fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle>;
-
-    /// Whether there is any command that the state of this core forbids.
-    fn refuses_commands(&self) -> bool;
-
-    /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
-    /// asking them.
-    fn process_refuses_commands(&self) -> bool;
-
-    /// The flags of a command that runs now: those of its table row, or those that a script declares.
-    fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags;
-}
-
-/// Runs commands that were admitted.
-pub trait Execute: Sized {
-    /// The context for commands sent by `client` itself.
-    fn exec_context(&self, client: &Client) -> ExecContext;
-
-    /// Runs one command of any kind and counts it.
-    fn call_once(
-        &mut self,
-        client: &mut Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-    ) -> CommandResult;
-
-    /// Runs the handler of a server command, without counting it.
-    fn run_handler(&mut self, call: &mut Call<'_>) -> CommandResult;
-
-    /// Like [`Execute::run_data`], but `amend` may change the effects before they are applied.
-    fn run_data_then(
-        &mut self,
-        reply: &mut Reply,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-        amend: impl FnOnce(&mut Self),
-    ) -> CommandResult;
-
+impl Core {
     /// Runs a data command on the keys of this core, counts it, and applies and propagates its effects. `slot` is that of all its keys, if they share one.
     #[inline]
-    fn run_data(
+    pub fn run_data(
         &mut self,
         reply: &mut Reply,
         command: CommandRef,
@@ -122,7 +77,4 @@ pub trait Execute: Sized {
     ) -> CommandResult {
         self.run_data_then(reply, command, args, slot, context, |_| ())
     }
-
-    /// Runs the commands of clients that are blocked on written keys. Within an atomic request this waits for its end.
-    fn serve_blocked(&mut self);
 }

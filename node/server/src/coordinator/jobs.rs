@@ -8,7 +8,8 @@ use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use smallvec::SmallVec;
 
-use crate::coordinator::{Coordinate, Cores, Miss};
+use crate::coordinator::{Cores, Miss};
+use crate::core::Core;
 use crate::keyspace::with_expired_keys;
 use crate::mesh::message::Message;
 
@@ -18,8 +19,8 @@ const PATIENCE: u32 = 4;
 const DOUBLINGS_MAX: u32 = 10;
 
 /// Holds `cores` for a transaction that has the lock on only some cores, without waiting long for any.
-pub(super) fn gather(host: &mut impl Coordinate, cores: &[u16]) -> Result<(), Miss> {
-    let (own, process, state) = (host.env().index(), host.env().process().clone(), host.coordinator_mut());
+pub(super) fn gather(core: &mut Core, cores: &[u16]) -> Result<(), Miss> {
+    let (own, process, state) = (core.env.index(), core.env.process().clone(), &mut core.coordinator);
     let lock = process.coordinator_lock();
     let new =
         Cores::from_iter(cores.iter().copied().filter(|core| *core != own && !state.held.contains(core)));
@@ -37,17 +38,17 @@ pub(super) fn gather(host: &mut impl Coordinate, cores: &[u16]) -> Result<(), Mi
         state.claim.add(&further);
     }
     let patience = probe::limit(PATIENCE, 1) << state.late_count.min(DOUBLINGS_MAX);
-    new.iter().filter(|core| host.mesh().has_mail_for(**core)).for_each(|core| lock.recall(*core));
+    new.iter().filter(|core_index| core.mesh.has_mail_for(**core_index)).for_each(|core| lock.recall(*core));
     // SAFETY: the claim has these cores.
     if let Some(late) = unsafe { lock.gather(own, &new, patience) } {
         probe::mark(Mark::CoreIsTooLateToBeHeld);
-        host.coordinator_mut().late.push(late);
-        host.coordinator_mut().late_count += 1;
-        host.mesh_mut().send(late, || Message::Missed);
+        core.coordinator.late.push(late);
+        core.coordinator.late_count += 1;
+        core.mesh.send(late, || Message::Missed);
         return Err(Miss::Late);
     }
-    host.coordinator_mut().late_count = 0;
-    send_job(host, &new, Runner::Visitor, &|_| ());
+    core.coordinator.late_count = 0;
+    send_job(core, &new, Runner::Visitor, &|_| ());
     Ok(())
 }
 
@@ -59,23 +60,23 @@ pub(super) enum Runner {
 }
 
 /// This is compiled for each type of result. `dyn` and plain loops keep these copies few and small.
-pub(super) fn collect_results<H: Coordinate, R: Send>(
-    host: &mut H,
+pub(super) fn collect_results<R: Send>(
+    core: &mut Core,
     cores: &[u16],
     runner: Runner,
-    job: &(dyn Fn(&mut H) -> R + Sync),
+    job: &(dyn Fn(&mut Core) -> R + Sync),
 ) -> SmallVec<[R; 4]> {
     let mut results = SmallVec::new();
-    if cores == [host.env().index()] {
-        results.push(job(host));
+    if cores == [core.env.index()] {
+        results.push(job(core));
     } else if !cores.is_empty() {
         let mut places: SmallVec<[Mutex<Option<R>>; 4]> = SmallVec::new();
         for _ in cores {
             places.push(Mutex::new(None));
         }
-        send_job(host, cores, runner, &|host| {
-            let place = &places[place_among(cores, host.env().index())];
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(job(host));
+        send_job(core, cores, runner, &|core| {
+            let place = &places[place_among(cores, core.env.index())];
+            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some(job(core));
         });
         for place in places.as_mut_slice() {
             if let Ok(Some(result)) = place.get_mut().map(Option::take) {
@@ -91,10 +92,10 @@ fn place_among(cores: &[u16], core: u16) -> usize {
 }
 
 /// Runs a job on siblings with the clock and the modes of this core.
-fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&mut H) + Sync)) {
-    let (sender, now_ms, in_batch) = (host.env().index(), host.env().now_ms(), host.in_batch());
-    let (targets, replays) = (host.propagation_targets(), host.data().is_replaying());
-    let (process, state) = (host.env().process().clone(), host.coordinator_mut());
+fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&mut Core) + Sync)) {
+    let (sender, now_ms, in_batch) = (core.env.index(), core.env.now_ms(), core.in_batch());
+    let (targets, replays) = (core.propagation_targets(), core.data.is_replaying());
+    let (process, state) = (core.env.process().clone(), &mut core.coordinator);
     assert!(cores.iter().all(|core| state.claim.contains(*core)), "a job goes only to claimed cores");
     let new =
         Cores::from_iter(cores.iter().copied().filter(|core| *core != sender && !state.held.contains(core)));
@@ -106,48 +107,48 @@ fn send_job<H: Coordinate>(host: &mut H, cores: &[u16], mut runner: Runner, job:
     // What this core does during the job and after it follows what the others do.
     state.step += 2;
     let step = state.step - 1;
-    host.propagation_mut().set_step(Some(step + 1));
-    for core in &new {
+    core.propagation.set_step(Some(step + 1));
+    for core_index in &new {
         // Its pieces may run Lua.
-        if host.mesh().gates().hold(*core) {
+        if core.mesh.gates().hold(*core_index) {
             runner = Runner::OwnThreads;
         }
         // A spare core must first take what was sent to it, like any other.
-        if host.mesh().has_mail_for(*core) {
-            process.coordinator_lock().recall(*core);
+        if core.mesh.has_mail_for(*core_index) {
+            process.coordinator_lock().recall(*core_index);
         }
     }
     let run = &|state: &mut dyn Any| {
-        let host: &mut H = state.downcast_mut().expect("all cores are of one type");
-        let index = host.env().index();
+        let core: &mut Core = state.downcast_mut().expect("all cores are of one type");
+        let index = core.env.index();
         if index == sender {
-            return job(host);
+            return job(core);
         }
         let is_first = new.contains(&index);
         if is_first {
-            host.run_queued_pieces();
+            core.run_queued_pieces();
         }
-        host.env().set_clock(now_ms);
-        let joins_batch = host.prepare_for_job(is_first) && in_batch;
-        if joins_batch && !mem::replace(&mut host.coordinator_mut().has_batch, true) {
-            host.begin_batch();
+        core.env.set_clock(now_ms);
+        let joins_batch = core.prepare_for_job(is_first) && in_batch;
+        if joins_batch && !mem::replace(&mut core.coordinator.has_batch, true) {
+            core.begin_batch();
         }
-        host.publish_journal();
-        host.propagation_mut().set_step(Some(step));
-        let own_targets = host.set_propagation_targets(targets);
+        core.publish_journal();
+        core.propagation.set_step(Some(step));
+        let own_targets = core.set_propagation_targets(targets);
         if replays {
-            with_expired_keys(host, ExpiredKeys::Keep, job)
+            with_expired_keys(core, ExpiredKeys::Keep, job)
         } else {
-            job(host)
+            job(core)
         }
-        host.set_propagation_targets(own_targets);
-        host.propagation_mut().set_step(None);
+        core.set_propagation_targets(own_targets);
+        core.propagation.set_step(None);
     };
     match runner {
         // SAFETY: the claim has these cores.
-        Runner::OwnThreads => unsafe { process.coordinator_lock().run(sender, host, cores, run) },
+        Runner::OwnThreads => unsafe { process.coordinator_lock().run(sender, core, cores, run) },
         // SAFETY: the claim has these cores. A core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
         // the variables of that thread, a job of `visit_cores` uses only those that the lock brings along.
-        Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, host, cores, run) },
+        Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, core, cores, run) },
     }
 }

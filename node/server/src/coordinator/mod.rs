@@ -21,7 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use base::Slot;
-pub use protocol::Coordinate;
 use runtime::clock::TscInstant;
 pub use runtime::coordinator::CoreSet;
 use smallvec::SmallVec;
@@ -114,8 +113,6 @@ pub struct Coordinator {
     /// The process counts this core among those with replicas.
     has_replicas: bool,
 }
-
-part!(pub trait HasCoordinator { fn coordinator / coordinator_mut -> Coordinator });
 
 impl Coordinator {
     /// Whether the commands that run now belong to a transaction that this core coordinates.

@@ -14,84 +14,59 @@ use runtime::coordinator::Threads;
 use smallvec::SmallVec;
 
 use crate::coordinator::jobs::{Runner, collect_results, gather};
-use crate::coordinator::{CoreSet, Cores, HasCoordinator, Miss, Share, distinct};
-use crate::keyspace::HasData;
-use crate::mesh::gates::{RunPieces, Tickets};
+use crate::coordinator::{CoreSet, Cores, Miss, Share, distinct};
+use crate::core::Core;
+use crate::mesh::gates::Tickets;
 use crate::mesh::message::Message;
 use crate::process::Process;
-use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
-use crate::propagation::Propagate;
-use crate::telemetry::HasTelemetry;
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
-/// Runs cross-core transactions. A job gets its core as `Self`, so it may touch there what its caller may touch here.
-pub trait Coordinate:
-    HasEnv + HasCoordinator + RunPieces + HasData + HasTelemetry + Propagate + Sized + 'static
-{
-    /// The BUSY error, if a script keeps this core or the lock busy.
-    fn busy_script_error(&self) -> Option<Error>;
-
-    /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
-    /// transaction may write here.
-    fn prepare_for_job(&mut self, is_first: bool) -> bool;
-
-    /// Serves this core's blocked clients in their order. Returns true if it stopped at one that waits on several cores.
-    fn serve_local_waiters(&mut self) -> bool;
-
-    /// Serves the client at which [`Coordinate::serve_local_waiters`] stopped on `core`, unless the transaction misses a core.
-    fn serve_cross_core_waiter(&mut self, core: u16);
-
-    /// The cores that are needed to serve the next blocked client of this core, as far as it knows.
-    fn cores_of_waiter(&mut self) -> CoreSet;
-
-    /// Ends what the open transaction adds to the logs of this core, and tells what that is.
-    fn take_share(&mut self) -> Share;
-
+impl Core {
     /// The numbers of all cores of the process.
-    fn all_cores(&self) -> Cores {
-        (0..self.env().process().core_count() as u16).collect()
+    pub fn all_cores(&self) -> Cores {
+        (0..self.env.process().core_count() as u16).collect()
     }
 
     /// The numbers of the other cores.
-    fn sibling_cores(&self) -> Cores {
-        self.all_cores().into_iter().filter(|core| *core != self.env().index()).collect()
+    pub fn sibling_cores(&self) -> Cores {
+        self.all_cores().into_iter().filter(|core| *core != self.env.index()).collect()
     }
 
     /// This core and those on which it has the lock.
-    fn claimed_cores(&self) -> Cores {
-        let is_claimed = |core: &u16| *core == self.env().index() || self.coordinator().has_claimed(*core);
+    pub fn claimed_cores(&self) -> Cores {
+        let is_claimed = |core: &u16| *core == self.env.index() || self.coordinator.has_claimed(*core);
         self.all_cores().into_iter().filter(is_claimed).collect()
     }
 
     /// This core and those that it holds.
-    fn cores_of_transaction(&self) -> Cores {
-        distinct(self.coordinator().held.iter().copied().chain([self.env().index()]))
+    pub fn cores_of_transaction(&self) -> Cores {
+        distinct(self.coordinator.held.iter().copied().chain([self.env.index()]))
     }
 
     /// Whether a request of this client may take the lock on `cores` now. If not, it must be postponed until the turn comes.
-    fn take_turn(&mut self, session: SessionId, cores: &CoreSet) -> bool {
-        let process = self.env().process().clone();
+    pub fn take_turn(&mut self, session: SessionId, cores: &CoreSet) -> bool {
+        let process = self.env.process().clone();
         !has_siblings(self)
             || self.busy_script_error().is_some()
-            || self.coordinator_mut().take_turn(process.turns(), session, cores)
+            || self.coordinator.take_turn(process.turns(), session, cores)
     }
 
     /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
     ///
     /// # Errors
     /// A script keeps the process busy, or the process is stopping.
-    fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
+    pub fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
         self.begin_on(needs_siblings.then_some(&CoreSet::ALL))
     }
 
-    /// The same with the lock on these `cores`, which include this one. Unless they are all, [`Coordinate::reach`] holds them.
-    fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
+    /// The same with the lock on these `cores`, which include this one. Unless they are all, [`Core::reach`] holds them.
+    pub fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if let Some(cores) = cores.filter(|_| has_siblings(self)) {
             self.publish_journal();
-            self.mesh_mut().send_early();
+            self.mesh.send_early();
             wait_for_lock(self, cores)?;
         }
         self.resume_cross_core();
@@ -99,14 +74,14 @@ pub trait Coordinate:
     }
 
     /// Begins a transaction on all cores if nothing else has to run on this one before that.
-    fn begin_at_once(&mut self) -> bool {
-        let (own, process) = (self.env().index(), self.env().process().clone());
+    pub fn begin_at_once(&mut self) -> bool {
+        let (own, process) = (self.env.index(), self.env.process().clone());
         if !process.coordinator_lock().ask(own, &CoreSet::ALL) {
             process.coordinator_lock().unlock(own);
             return false;
         }
         note_lock(self, &CoreSet::ALL);
-        let is_free = !process.is_stopping() && !self.mesh().gates().hold(own);
+        let is_free = !process.is_stopping() && !self.mesh.gates().hold(own);
         if is_free {
             self.resume_cross_core()
         } else {
@@ -116,19 +91,19 @@ pub trait Coordinate:
     }
 
     /// Whether the open transaction may send jobs to `cores`, which must be distinct. If not, it has a [`Miss`].
-    fn reach(&mut self, cores: &[u16]) -> bool {
+    pub fn reach(&mut self, cores: &[u16]) -> bool {
         // A script that was suspended has let go of its cores, and can do nothing but wait for them.
-        let state = self.coordinator();
+        let state = &self.coordinator;
         let waits =
             state.has_all() || state.is_suspended && cores.iter().all(|core| state.has_claimed(*core));
-        waits || gather(self, cores).map_err(|miss| self.coordinator_mut().miss = Some(miss)).is_ok()
+        waits || gather(self, cores).map_err(|miss| self.coordinator.miss = Some(miss)).is_ok()
     }
 
     /// Runs `work` at a moment at which no transaction holds one of `cores`.
-    fn between_transactions<R>(
+    pub fn between_transactions<R>(
         &mut self,
         cores: &CoreSet,
-        work: impl FnOnce(&mut Self) -> R,
+        work: impl FnOnce(&mut Core) -> R,
     ) -> Result<R, Error> {
         wait_for_lock(self, cores)?;
         let result = work(self);
@@ -141,26 +116,26 @@ pub trait Coordinate:
     ///
     /// # Errors
     /// A script keeps the process busy, or the process is stopping.
-    fn announce_obstacle(&mut self) -> Result<(), Error> {
-        let process = self.env().process().clone();
-        let announce = |host: &mut Self| {
-            let state = host.coordinator_mut();
+    pub fn announce_obstacle(&mut self) -> Result<(), Error> {
+        let process = self.env.process().clone();
+        let announce = |core: &mut Core| {
+            let state = &mut core.coordinator;
             state.publish_obstacles(&process, true, state.refuses);
         };
         if !process.has_ingress() {
             return Ok(());
         }
-        if self.coordinator().in_transaction() || self.in_batch() || !has_siblings(self) {
+        if self.coordinator.in_transaction() || self.in_batch() || !has_siblings(self) {
             announce(self);
             return Ok(());
         }
         probe::mark(Mark::ObstacleTakesLock);
         self.between_transactions(&CoreSet::ALL, announce)?;
         // A script that runs without the lock can also come to this core, if it leaves its slot.
-        for core in self.sibling_cores() {
-            while self.mesh().gates().is_reserved(core) {
+        for core_index in self.sibling_cores() {
+            while self.mesh.gates().is_reserved(core_index) {
                 self.begin_cross_core(true)?;
-                let busy = self.on_core(core, |host| host.busy_script_error());
+                let busy = self.on_core(core_index, |core| core.busy_script_error());
                 self.end_cross_core(true);
                 busy.map_or(Ok(()), Err)?;
             }
@@ -169,7 +144,7 @@ pub trait Coordinate:
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
-    fn end_cross_core(&mut self, serves_blocked: bool) {
+    pub fn end_cross_core(&mut self, serves_blocked: bool) {
         finish(self, serves_blocked);
         if serves_blocked {
             self.serve_waiters();
@@ -177,19 +152,19 @@ pub trait Coordinate:
     }
 
     /// Logs what the open transaction has written so far as a transaction of its own.
-    fn publish_transaction(&mut self) {
-        let deliver = |host: &mut Self| {
-            if host.coordinator().is_open || host.coordinator().has_batch {
-                host.deliver_batch();
+    pub fn publish_transaction(&mut self) {
+        let deliver = |core: &mut Core| {
+            if core.coordinator.is_open || core.coordinator.has_batch {
+                core.deliver_batch();
             }
         };
         seal_shares(self, &deliver, false);
     }
 
     /// Serves the clients that are blocked on written keys. Within a transaction this is left to its end.
-    fn serve_waiters(&mut self) {
+    pub fn serve_waiters(&mut self) {
         let mut needs_all = false;
-        while !self.coordinator().in_transaction() && self.serve_local_waiters() {
+        while !self.coordinator.in_transaction() && self.serve_local_waiters() {
             let cores = if needs_all { CoreSet::ALL } else { self.cores_of_waiter() };
             if self.begin_on(Some(&cores)).is_err() {
                 return;
@@ -201,49 +176,53 @@ pub trait Coordinate:
 
     /// Runs `job` on each of `cores`, which must be distinct, and returns the results in that order. A result with
     /// memory of its own must be a `Parcel`.
-    fn on_cores<R: Send>(&mut self, cores: &[u16], job: impl Fn(&mut Self) -> R + Sync) -> SmallVec<[R; 4]> {
+    pub fn on_cores<R: Send>(
+        &mut self,
+        cores: &[u16],
+        job: impl Fn(&mut Core) -> R + Sync,
+    ) -> SmallVec<[R; 4]> {
         collect_results(self, cores, Runner::OwnThreads, &job)
     }
 
-    /// Like [`Coordinate::on_cores`], for a short job, or one on a single core. If the cores are held already, this thread
+    /// Like [`Core::on_cores`], for a short job, or one on a single core. If the cores are held already, this thread
     /// may run it on their states. The job may run data commands and start tasks, but must not poll or drop a future, or run Lua.
-    fn visit_cores<R: Send>(
+    pub fn visit_cores<R: Send>(
         &mut self,
         cores: &[u16],
-        job: impl Fn(&mut Self) -> R + Sync,
+        job: impl Fn(&mut Core) -> R + Sync,
     ) -> SmallVec<[R; 4]> {
         collect_results(self, cores, Runner::Visitor, &job)
     }
 
-    /// Like [`Coordinate::visit_cores`], for one core.
-    fn visit_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Self) -> R + Sync) -> R {
+    /// Like [`Core::visit_cores`], for one core.
+    pub fn visit_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Core) -> R + Sync) -> R {
         self.visit_cores(&[core], job).pop().expect("each core has a result")
     }
 
-    /// Like [`Coordinate::on_cores`], for one core.
-    fn on_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Self) -> R + Sync) -> R {
+    /// Like [`Core::on_cores`], for one core.
+    pub fn on_core<R: Send>(&mut self, core: u16, job: impl Fn(&mut Core) -> R + Sync) -> R {
         self.on_cores(&[core], job).pop().expect("each core has a result")
     }
 
     /// Has the other cores of the transaction answer the entry `reply_seq` of a client when their append-only files have
     /// what the transaction wrote. Returns the number of answers to come.
-    fn request_commits(&mut self, session: SessionId, reply_seq: u32) -> usize {
+    pub fn request_commits(&mut self, session: SessionId, reply_seq: u32) -> usize {
         let mut cores = self.cores_of_transaction();
         cores.retain(|core| *core != session.core);
-        self.visit_cores(&cores, |host| host.mesh_mut().reply(session, reply_seq, &Reply::default())).len()
+        self.visit_cores(&cores, |core| core.mesh.reply(session, reply_seq, &Reply::default())).len()
     }
 
     /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
-    fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
-        self.coordinator_mut().commit = Some((session, reply_seq));
+    pub fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
+        self.coordinator.commit = Some((session, reply_seq));
     }
 
     /// Lets the held cores run their event loops while a script is suspended. This core keeps the lock.
-    fn suspend_cross_core(&mut self) {
+    pub fn suspend_cross_core(&mut self) {
         // The writes of the script are still in their batches, but keys may have expired before it.
         seal_shares(self, &|_| (), false);
-        if self.coordinator().has_lock() && !mem::replace(&mut self.coordinator_mut().is_suspended, true) {
-            let process = self.env().process();
+        if self.coordinator.has_lock() && !mem::replace(&mut self.coordinator.is_suspended, true) {
+            let process = self.env.process();
             process.suspended_scripts().fetch_add(1, SeqCst);
             self.sibling_cores().into_iter().for_each(|core| process.coordinator_lock().threads.unpark(core));
         }
@@ -251,24 +230,24 @@ pub trait Coordinate:
     }
 
     /// Continues the transaction of a suspended script.
-    fn resume_cross_core(&mut self) {
-        if self.coordinator().has_lock() {
-            self.mesh().gates().hold(self.env().index());
+    pub fn resume_cross_core(&mut self) {
+        if self.coordinator.has_lock() {
+            self.mesh.gates().hold(self.env.index());
             self.run_queued_pieces();
-            let step = self.coordinator().step;
-            self.propagation_mut().set_step(Some(step));
+            let step = self.coordinator.step;
+            self.propagation.set_step(Some(step));
         }
-        let state = self.coordinator_mut();
+        let state = &mut self.coordinator;
         (state.is_open, state.miss) = (true, None);
     }
 
     /// Ends a transaction whose script had been suspended.
-    fn end_resumed_cross_core(&mut self) {
-        if mem::take(&mut self.coordinator_mut().is_suspended) {
-            self.env().process().suspended_scripts().fetch_sub(1, SeqCst);
-            self.mesh_mut().send_to_all(|| Message::RetryTransactions);
+    pub fn end_resumed_cross_core(&mut self) {
+        if mem::take(&mut self.coordinator.is_suspended) {
+            self.env.process().suspended_scripts().fetch_sub(1, SeqCst);
+            self.mesh.send_to_all(|| Message::RetryTransactions);
         }
-        if let Some((session, reply_seq)) = self.coordinator_mut().commit.take() {
+        if let Some((session, reply_seq)) = self.coordinator.commit.take() {
             self.request_commits(session, reply_seq);
         }
         self.end_cross_core(true);
@@ -276,135 +255,131 @@ pub trait Coordinate:
 
     /// Runs the jobs of a sibling's transaction, if one waits for this core.
     #[inline]
-    fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Self) -> bool) {
-        let index = self.env().index();
-        if self.env().process().coordinator_lock().is_wanted(index) {
+    pub fn attend_to_coordinator(&mut self, handle_messages: impl FnOnce(&mut Core) -> bool) {
+        let index = self.env.index();
+        if self.env.process().coordinator_lock().is_wanted(index) {
             // A worker that takes a job from a queue must find what was sent before the job, in the same pipeline.
             handle_messages(self);
-            self.coordinator_mut().is_held = true;
-            let process = self.env().process().clone();
-            process.coordinator_lock().attend(index, self, |host| !host.mesh().has_incoming());
-            self.coordinator_mut().is_held = false;
-            self.env().update_clock();
+            self.coordinator.is_held = true;
+            let process = self.env.process().clone();
+            process.coordinator_lock().attend(index, self, |core| !core.mesh.has_incoming());
+            self.coordinator.is_held = false;
+            self.env.update_clock();
             self.serve_waiters();
         }
     }
 
     /// Calls `sleep`, which waits for events. A coordinator may visit this core meanwhile.
     #[inline]
-    fn sleep_as_spare(&mut self, process: &Process, sleep: impl FnOnce()) {
-        self.coordinator_mut().is_held = true;
-        process.coordinator_lock().sleep(self.env().index(), self, sleep);
-        self.coordinator_mut().is_held = false;
+    pub fn sleep_as_spare(&mut self, process: &Process, sleep: impl FnOnce()) {
+        self.coordinator.is_held = true;
+        process.coordinator_lock().sleep(self.env.index(), self, sleep);
+        self.coordinator.is_held = false;
     }
 
     /// Waits, when the process stops, until no transaction can need this core any more.
-    fn leave_transactions(&mut self) {
+    pub fn leave_transactions(&mut self) {
         close(self);
         lock(self, &CoreSet::ALL, |_| false);
         close(self);
     }
 }
 
-fn has_siblings(host: &impl HasEnv) -> bool {
-    host.env().process().core_count() > 1
+fn has_siblings(core: &Core) -> bool {
+    core.env.process().core_count() > 1
 }
 
 /// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
-fn lock<H: Coordinate>(host: &mut H, cores: &CoreSet, gives_up: fn(&H) -> bool) -> bool {
-    host.coordinator_mut().is_held = true;
+fn lock(core: &mut Core, cores: &CoreSet, gives_up: fn(&Core) -> bool) -> bool {
+    core.coordinator.is_held = true;
     let has_lock =
-        host.env().process().clone().coordinator_lock().lock(host.env().index(), host, cores, gives_up);
-    host.coordinator_mut().is_held = false;
+        core.env.process().clone().coordinator_lock().lock(core.env.index(), core, cores, gives_up);
+    core.coordinator.is_held = false;
     if has_lock {
-        note_lock(host, cores);
+        note_lock(core, cores);
     }
     has_lock
 }
 
-fn note_lock(host: &mut impl Coordinate, cores: &CoreSet) {
-    let state = host.coordinator_mut();
+fn note_lock(core: &mut Core, cores: &CoreSet) {
+    let state = &mut core.coordinator;
     (state.locked_at, state.claim) = (Some(TscInstant::now()), *cores);
 }
 
 /// Takes the lock, unless a script is suspended or the process is stopping.
-fn wait_for_lock(host: &mut impl Coordinate, cores: &CoreSet) -> Result<(), Error> {
+fn wait_for_lock(core: &mut Core, cores: &CoreSet) -> Result<(), Error> {
     loop {
-        host.busy_script_error().map_or(Ok(()), Err)?;
-        if lock(host, cores, |host| host.busy_script_error().is_some()) {
+        core.busy_script_error().map_or(Ok(()), Err)?;
+        if lock(core, cores, |core| core.busy_script_error().is_some()) {
             break;
         }
     }
-    if host.env().process().is_stopping() {
-        close(host);
+    if core.env.process().is_stopping() {
+        close(core);
         return Err(STOPPING);
     }
-    host.env().update_clock();
+    core.env.update_clock();
     Ok(())
 }
 
 /// Ends a transaction, after the blocked clients that it can serve. Returns false if it has missed a core for the first.
-fn finish<H: Coordinate>(host: &mut H, serves_blocked: bool) -> bool {
-    let end_batch = |host: &mut H| {
-        if mem::take(&mut host.coordinator_mut().has_batch) {
-            host.end_batch();
+fn finish(core: &mut Core, serves_blocked: bool) -> bool {
+    let end_batch = |core: &mut Core| {
+        if mem::take(&mut core.coordinator.has_batch) {
+            core.end_batch();
         }
     };
     let (mut serves, mut has_served) = (serves_blocked, false);
-    while (host.coordinator().has_lock() || !has_siblings(host))
-        && let Some(core) = seal_shares(host, &end_batch, serves)
+    while (core.coordinator.has_lock() || !has_siblings(core))
+        && let Some(core_index) = seal_shares(core, &end_batch, serves)
     {
-        host.coordinator_mut().miss = None;
-        host.serve_cross_core_waiter(core);
-        serves = host.coordinator().miss != Some(Miss::Taken);
+        core.coordinator.miss = None;
+        core.serve_cross_core_waiter(core_index);
+        serves = core.coordinator.miss != Some(Miss::Taken);
         has_served |= serves;
     }
-    close(host);
+    close(core);
     serves || has_served
 }
 
 /// Calls `end` on each core of the transaction, and ties together what they have logged for it. If it `serves_blocked`,
 /// returns a core that has stopped at a client who waits on several.
-fn seal_shares<H: Coordinate>(
-    host: &mut H,
-    end: &(dyn Fn(&mut H) + Sync),
-    serves_blocked: bool,
-) -> Option<u16> {
-    let (own, cores) = (host.env().index(), host.cores_of_transaction());
-    let shares = host.visit_cores(&cores, |host| {
-        end(host);
-        host.take_share()
+fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked: bool) -> Option<u16> {
+    let (own, cores) = (core.env.index(), core.cores_of_transaction());
+    let shares = core.visit_cores(&cores, |core| {
+        end(core);
+        core.take_share()
     });
-    let (ties_own_log, mut number) = (host.coordinator().ties_own_log, None);
+    let (ties_own_log, mut number) = (core.coordinator.ties_own_log, None);
     let mut ticket = |has_share: &dyn Fn(u16, &Share) -> bool| {
         let sharing = cores.iter().zip(&shares).filter(|(core, share)| has_share(**core, share));
         let cores = Some(Cores::from_iter(sharing.map(|(core, _)| *core))).filter(|cores| cores.len() > 1)?;
-        Some(Ticket { number: *number.get_or_insert_with(|| host.mesh().gates().next_ticket()), cores })
+        Some(Ticket { number: *number.get_or_insert_with(|| core.mesh.gates().next_ticket()), cores })
     };
     let writes = ties_own_log || shares.iter().any(|share| share.has_writes);
     let (has_stream, lags) =
-        (host.propagation().journal().is_on(), shares.iter().any(|share| share.awaits_stream));
+        (core.propagation.journal().is_on(), shares.iter().any(|share| share.awaits_stream));
     let tickets = Tickets {
-        aof: ticket(&|core, share| writes && share.awaits_aof || ties_own_log && core == own),
+        aof: ticket(&|core_index, share| writes && share.awaits_aof || ties_own_log && core_index == own),
         // Any of the cores may have a reply that tells of a record which is not in the stream.
         stream: ticket(&|_, share| has_stream && (lags || share.has_writes)),
     };
-    let due = host.visit_cores(&cores, |host| {
-        host.seal_share(&tickets);
-        let is_due = serves_blocked && host.serve_local_waiters();
-        host.publish_journal();
-        host.update_gate();
+    let due = core.visit_cores(&cores, |core| {
+        core.seal_share(&tickets);
+        let is_due = serves_blocked && core.serve_local_waiters();
+        core.publish_journal();
+        core.update_gate();
         is_due
     });
-    let step = host.coordinator().has_lock().then_some(host.coordinator().step);
-    host.propagation_mut().set_step(step);
+    let step = core.coordinator.has_lock().then_some(core.coordinator.step);
+    core.propagation.set_step(step);
     due.iter().position(|is_due| *is_due).map(|at| cores[at])
 }
 
 /// Lets the held cores go back to their own work. Those that `may_stay` are spare until the turn of this core ends.
-fn release(host: &mut impl Coordinate, may_stay: bool) {
-    host.propagation_mut().set_step(None);
-    let state = host.coordinator_mut();
+fn release(core: &mut Core, may_stay: bool) {
+    core.propagation.set_step(None);
+    let state = &mut core.coordinator;
     state.is_open = false;
     state.owners.clear();
     state.trusted.clear();
@@ -413,24 +388,24 @@ fn release(host: &mut impl Coordinate, may_stay: bool) {
         state.spare = distinct(state.spare.iter().chain(&held).copied());
     }
     if has_lock {
-        host.mesh().gates().release(host.env().index());
+        core.mesh.gates().release(core.env.index());
     }
-    for core in held {
-        host.mesh().gates().release(core);
-        host.env().process().coordinator_lock().release(core, may_stay);
+    for core_index in held {
+        core.mesh.gates().release(core_index);
+        core.env.process().coordinator_lock().release(core_index, may_stay);
     }
 }
 
 /// Releases the siblings and the lock.
-fn close(host: &mut impl Coordinate) {
-    release(host, host.coordinator().has_turn);
-    let state = host.coordinator_mut();
+fn close(core: &mut Core) {
+    release(core, core.coordinator.has_turn);
+    let state = &mut core.coordinator;
     state.unmoved_keys.clear();
     (state.written_slot, state.ties_own_log) = (None, false);
     if let Some(locked_at) = state.locked_at.take() {
         if mem::take(&mut state.claim) == CoreSet::ALL {
-            host.telemetry_mut().count_lock(locked_at.elapsed_ns());
+            core.telemetry.count_lock(locked_at.elapsed_ns());
         }
-        host.env().process().coordinator_lock().unlock(host.env().index());
+        core.env.process().coordinator_lock().unlock(core.env.index());
     }
 }

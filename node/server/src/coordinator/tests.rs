@@ -2,7 +2,7 @@
 
 use base::Slot;
 
-use crate::coordinator::{Coordinate, distinct};
+use crate::coordinator::distinct;
 use crate::core::Core;
 use crate::mesh::message::Message;
 

@@ -9,18 +9,13 @@ use config::{Config, SlotBalance};
 use runtime::log;
 use runtime::log::Level;
 
-use crate::client::pause::{PauseReason, PauseScope, Resume};
-use crate::cluster_node::ClusterEvents;
-use crate::cluster_node::maintenance::HasMaintenanceNotifier;
-use crate::cluster_node::nodes_file::HasNodesWriter;
+use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
-use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::process::own_address;
 use crate::process::settings;
+use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-use crate::pubsub::{HasPublisher, Kind};
-use crate::replication::HasConfirmer;
 use crate::{blocking, cluster_node, keyspace, migration, replication, storage};
 
 impl Core {
@@ -228,10 +223,9 @@ impl Core {
         }
         self.apply_cluster_effects();
     }
-}
 
-impl ClusterEvents for Core {
-    fn apply_cluster_effects(&mut self) {
+    /// Applies all effects that the state machine has queued, in order.
+    pub fn apply_cluster_effects(&mut self) {
         while self.cluster.has_effects() {
             migration::fail_hopeless_imports(self);
             log::set_replica(self.cluster.myself().is_replica());
@@ -255,7 +249,8 @@ impl ClusterEvents for Core {
         }
     }
 
-    fn cluster_changed(&mut self) {
+    /// Applies the effects, then updates everything that depends on the owners of slots or on the node's ID.
+    pub fn cluster_changed(&mut self) {
         self.apply_cluster_effects();
         blocking::end_hopeless_waits(self);
         migration::close_replaced_senders(self);
@@ -270,7 +265,8 @@ impl ClusterEvents for Core {
         }
     }
 
-    fn update_cluster_facts(&mut self) {
+    /// Tells the state machine how far replication has come, and who may use the bus.
+    pub fn update_cluster_facts(&mut self) {
         self.cluster.set_replication(self.replication.facts());
         self.node.update_policy(&self.env, &mut self.cluster);
     }

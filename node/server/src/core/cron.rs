@@ -13,12 +13,10 @@ use runtime::executor;
 use store::Keyspace;
 
 use crate::client::limits;
-use crate::client::pause::Resume;
 use crate::core::Core;
 use crate::keyspace::expiry::{expire, free};
 use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
-use crate::tracking::HasInvalidator;
 use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tls};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
@@ -37,7 +35,7 @@ pub async fn run(core: Rc<RefCell<Core>>) {
             expire(&core, start).await;
             free(&core).await;
             if !core.borrow().loading.is_loading() {
-                defrag::start_if_due(&mut *core.borrow_mut());
+                defrag::start_if_due(&mut core.borrow_mut());
             }
         }
         last = start;

@@ -24,21 +24,11 @@ use runtime::ring::{ClientRing, Completion, Op, Wait};
 
 use crate::client::affinity;
 use crate::client::permissions;
-use crate::client::sockets::{self, Acceptor, Flusher, HasAdmitter, HasSockets};
-use crate::cluster_node::ClusterEvents;
-use crate::cluster_node::nodes_file::HasNodesWriter;
-use crate::command::Execute;
-use crate::coordinator::Coordinate;
+use crate::client::sockets::{self, Acceptor, Flusher};
 use crate::core::Core;
-use crate::mesh::HasMesh;
-use crate::mesh::gates::RunPieces;
-use crate::prefetch::{self, HasPrefetcher};
+use crate::prefetch;
 use crate::process::Process;
-use crate::process::env::HasEnv;
 use crate::scheduler::BACKGROUND_SLICE;
-use crate::scripts::HasScripts;
-use crate::storage::aof::commit::HasCommitter;
-use crate::tracking::HasInvalidator;
 use crate::{ingress, replication, search, shutdown};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
@@ -66,9 +56,9 @@ pub struct EventLoop {
 
 /// Shows the siblings that this core is not stuck, and may now sleep for this long.
 #[inline]
-fn beat(core: &mut (impl HasEnv + HasMesh + HasScripts), sleep: Duration) {
-    let (now_ms, serves) = (core.env().now_ms(), !core.scripting().is_busy());
-    core.mesh_mut().pulses().beat(now_ms, sleep, serves);
+fn beat(core: &mut Core, sleep: Duration) {
+    let (now_ms, serves) = (core.env.now_ms(), !core.scripting.is_busy());
+    core.mesh.pulses().beat(now_ms, sleep, serves);
 }
 
 impl EventLoop {

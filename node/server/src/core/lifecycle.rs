@@ -4,23 +4,13 @@ use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use config::Config;
 
-use crate::blocking::HasWaiters;
 use crate::client::connection::Client;
 use crate::client::limits;
-use crate::client::pause::{Resume, Throttle};
+use crate::client::pause::Throttle;
 use crate::client::transaction::Transaction;
-use crate::cluster_node::ClusterEvents;
-use crate::command::Execute;
-use crate::coordinator::Coordinate;
 use crate::core::Core;
-use crate::exec::admission::HasAdmission;
-use crate::ingress::HasForwarder;
-use crate::keyspace::KeyEvents;
 use crate::process::session::SessionId;
-use crate::propagation::Propagate;
 use crate::pubsub::monitor;
-use crate::tls::reload::HasTlsReloader;
-use crate::tracking::HasInvalidator;
 use crate::{eviction, migration, pubsub, replication, scripts, tls, tracking};
 
 impl Core {
@@ -143,17 +133,17 @@ impl Core {
             self.cluster_changed();
         }
     }
-}
 
-impl Resume for Core {
-    fn resume_paused(&mut self) {
+    /// Retries all requests that were held back. Those that must still wait are held back again.
+    pub fn resume_paused(&mut self) {
         self.clients.resume_postponed();
         self.blocked.retry_postponed();
         self.coordinator.retry_postponed(&mut self.mesh);
         self.postponed.retry();
     }
 
-    fn update_expired_keys_mode(&mut self) {
+    /// Decides again whether expired keys are deleted, which depends on pauses and on the role of the core.
+    pub fn update_expired_keys_mode(&mut self) {
         let keeps = self.data.is_imported()
             || self.replication.is_replica()
             || self.pause.until_ms(self.env.now_ms()).is_some();

@@ -4,16 +4,10 @@ use base::prefetch;
 use base::probe::{self, Mark};
 
 use crate::client::affinity;
-use crate::client::log_clients::HasLogClients;
-use crate::client::pause::{Resume, Throttle};
+use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
-use crate::client::sockets::HasAdmitter;
 use crate::core::Core;
-use crate::keyspace::KeyEvents;
 use crate::mesh::message::Message;
-use crate::pubsub::HasPublisher;
-use crate::pubsub::monitor::HasMonitorFeed;
-use crate::tracking::HasInvalidator;
 use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
 
 impl Core {

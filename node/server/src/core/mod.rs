@@ -45,7 +45,7 @@ use crate::keyspace::watch::Watch;
 use crate::mesh::Mesh;
 use crate::metrics::questions::Questions;
 use crate::migration::Migration;
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::process::{Process, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
@@ -53,7 +53,6 @@ use crate::pubsub::interests::SiblingInterests;
 use crate::pubsub::monitor::Monitors;
 use crate::replication::Replication;
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::shutdown::CoreShutdown;
 use crate::storage::{Aof, LoadState, Saves};
@@ -160,17 +159,9 @@ impl Core {
     pub fn set_self_ref(core: &Rc<RefCell<Core>>) {
         core.borrow_mut().own = Rc::downgrade(core);
     }
-}
 
-impl HasEnv for Core {
-    #[inline(always)]
-    fn env(&self) -> &Env {
-        &self.env
-    }
-}
-
-impl Spawn for Core {
-    fn spawn<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
+    /// Starts a task. It gets the same host as its starter, and must not keep it borrowed across an `await`.
+    pub fn spawn<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
     where
         T: Future<Output = ()> + 'static,
     {

@@ -11,7 +11,6 @@ use resp::Reply;
 use runtime::clock;
 
 use crate::client::reply_queue::to_bytes;
-use crate::command::Execute;
 use crate::core::Core;
 use crate::mesh::connect_cores;
 use crate::process::listeners::ListenerKind;

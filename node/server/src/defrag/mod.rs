@@ -22,7 +22,6 @@ use trigger::Trigger;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::telemetry::Telemetry;
 
@@ -45,7 +44,7 @@ view! {
         scripting: &'a Scripting,
         defrag: &'a mut Defrag,
     }
-    pub trait HasDefragmenter { fn defragmenter(&mut self); }
+    pub fn defragmenter(&mut self);
 }
 
 impl Defragmenter<'_> {
@@ -54,8 +53,3 @@ impl Defragmenter<'_> {
         self.scripting.is_busy() || self.scheduler.is_cron_paused()
     }
 }
-
-/// What a round needs.
-pub trait DefragHost: HasDefragmenter + Spawn {}
-
-impl<H: HasDefragmenter + Spawn> DefragHost for H {}

@@ -13,25 +13,26 @@ use runtime::{cpus, executor};
 use store::DefragWalk;
 use store::slab::Mover;
 
-use crate::defrag::{DefragHost, Defragmenter};
+use crate::core::Core;
+use crate::defrag::Defragmenter;
 use crate::scheduler::{BACKGROUND_SLICE, INTERVAL};
 
 /// Starts that work if the sibling `from`, which had the `slots`, is on another node.
-pub fn fetch_memory(host: &mut impl DefragHost, from: u16, slots: Vec<Slot>) {
-    let env = host.defragmenter().env;
+pub fn fetch_memory(core: &mut Core, from: u16, slots: Vec<Slot>) {
+    let env = core.defragmenter().env;
     let (node, theirs) = (env.location().numa_node(), env.process().cores()[usize::from(from)].numa_node());
     if let Some(node) = node.filter(|_| node != theirs || probe::limit(false, true)) {
         probe::mark(Mark::SlotMemoryFollows);
-        host.spawn(move |host| fetch(host, slots, node));
+        core.spawn(move |core| fetch(core, slots, node));
     }
 }
 
-async fn fetch(host: Rc<RefCell<impl DefragHost>>, slots: Vec<Slot>, node: usize) {
-    let databases = host.borrow_mut().defragmenter().data.keys().in_use();
+async fn fetch(core: Rc<RefCell<Core>>, slots: Vec<Slot>, node: usize) {
+    let databases = core.borrow_mut().defragmenter().data.keys().in_use();
     let walks_of = |db| slots.iter().map(move |slot| (db, DefragWalk::of_slot(*slot)));
     let (mut walks, mut mover) = (databases.into_iter().flat_map(walks_of).peekable(), Mover::of_all());
     while walks.peek().is_some() {
-        if host.borrow_mut().defragmenter().must_wait() {
+        if core.borrow_mut().defragmenter().must_wait() {
             executor::sleep(INTERVAL).await;
             continue;
         }
@@ -39,8 +40,8 @@ async fn fetch(host: Rc<RefCell<impl DefragHost>>, slots: Vec<Slot>, node: usize
         while start.elapsed() < BACKGROUND_SLICE
             && let Some((db, walk)) = walks.peek_mut()
         {
-            let mut host = host.borrow_mut();
-            let Defragmenter { data, .. } = host.defragmenter();
+            let mut core = core.borrow_mut();
+            let Defragmenter { data, .. } = core.defragmenter();
             if !data.keys_mut().of_mut(*db).is_some_and(|keys| keys.defragment(walk, &mut mover)) {
                 walks.next();
             }

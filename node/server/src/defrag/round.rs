@@ -10,8 +10,9 @@ use runtime::{allocator, executor};
 use store::DefragWalk;
 use store::slab::{Evacuation, Mover};
 
+use crate::core::Core;
+use crate::defrag::Defragmenter;
 use crate::defrag::trigger::Waste;
-use crate::defrag::{DefragHost, Defragmenter};
 use crate::scheduler::INTERVAL;
 
 /// A slice that begins more than this after its time runs longer, to keep the share of defragmentation.
@@ -21,8 +22,8 @@ const LATE: Duration = Duration::from_micros(500);
 const CATCH_UP_MAX: Duration = Duration::from_millis(2);
 
 /// Begins a round if the process wastes memory. Called by the cron.
-pub fn start_if_due(host: &mut impl DefragHost) {
-    let Defragmenter { env, data, defrag, .. } = host.defragmenter();
+pub fn start_if_due(core: &mut Core) {
+    let Defragmenter { env, data, defrag, .. } = core.defragmenter();
     // Pages of slots that have moved to a sibling are emptied by that one.
     store::slab::collect();
     if defrag.has_round {
@@ -32,24 +33,24 @@ pub fn start_if_due(host: &mut impl DefragHost) {
     let version = (data.changes() + data.garbage().freed(), env.config_version());
     if defrag.trigger.fires(waste, &env.config().defrag, version, env.bus_now()) {
         defrag.has_round = true;
-        host.spawn(move |host| round(host, waste));
+        core.spawn(move |core| round(core, waste));
     }
 }
 
-async fn round(host: Rc<RefCell<impl DefragHost>>, before: Waste) {
-    let measure = || Waste::measure(host.borrow_mut().defragmenter().env).unwrap_or(before);
+async fn round(core: Rc<RefCell<Core>>, before: Waste) {
+    let measure = || Waste::measure(core.borrow_mut().defragmenter().env).unwrap_or(before);
     purge().await;
     let waste = measure();
-    if host.borrow_mut().defragmenter().begin_walk(waste) {
-        walk(&host).await;
+    if core.borrow_mut().defragmenter().begin_walk(waste) {
+        walk(&core).await;
         while Evacuation::end_some() {
             executor::yield_now().await;
         }
-        host.borrow_mut().defragmenter().end_walk();
+        core.borrow_mut().defragmenter().end_walk();
         purge().await;
     }
-    let (after, mut host) = (measure(), host.borrow_mut());
-    let Defragmenter { env, defrag, .. } = host.defragmenter();
+    let (after, mut core) = (measure(), core.borrow_mut());
+    let Defragmenter { env, defrag, .. } = core.defragmenter();
     defrag.trigger.round_ended(before, after, env.bus_now());
     defrag.has_round = false;
 }
@@ -61,11 +62,11 @@ async fn purge() {
 }
 
 /// Chooses sparse pages, and moves the blocks of all databases out of them. Ends early if that is turned off.
-async fn walk(host: &RefCell<impl DefragHost>) -> Option<()> {
+async fn walk(core: &RefCell<Core>) -> Option<()> {
     let mut evacuation = Evacuation::default();
-    in_slices(host, |_| evacuation.choose_some()).await?;
+    in_slices(core, |_| evacuation.choose_some()).await?;
     let mut mover = if probe::limit(0, 1) == 0 { Mover::new(allocator::is_sparse) } else { Mover::of_all() };
-    let databases = host.borrow_mut().defragmenter().data.keys().in_use();
+    let databases = core.borrow_mut().defragmenter().data.keys().in_use();
     for db in databases {
         let mut walk = DefragWalk::default();
         let step = |Defragmenter { telemetry, data, .. }: &mut Defragmenter<'_>| {
@@ -78,21 +79,18 @@ async fn walk(host: &RefCell<impl DefragHost>) -> Option<()> {
             telemetry.count_defrag_step(blocks, [&mut walk.key_hits, &mut walk.key_misses].map(mem::take));
             has_more
         };
-        in_slices(host, step).await?;
+        in_slices(core, step).await?;
     }
     Some(())
 }
 
 /// Calls `step` until it returns false, with pauses. `None` if defragmentation was turned off.
-async fn in_slices(
-    host: &RefCell<impl DefragHost>,
-    mut step: impl FnMut(&mut Defragmenter<'_>) -> bool,
-) -> Option<()> {
+async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Defragmenter<'_>) -> bool) -> Option<()> {
     let (mut adjusted, mut due) = (Instant::now(), Instant::now());
     loop {
         let pause = {
-            let mut host = host.borrow_mut();
-            let mut work = host.defragmenter();
+            let mut core = core.borrow_mut();
+            let mut work = core.defragmenter();
             if !work.env.config().defrag.is_on || work.env.process().is_stopping() {
                 return None;
             }

@@ -7,8 +7,9 @@ use base::probe::{self, Mark};
 use config::MaxmemoryPolicy;
 
 use crate::client::pause::Throttle;
+use crate::core::Core;
+use crate::eviction::Evictor;
 use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
-use crate::eviction::{EvictionHost, Evictor};
 use crate::keyspace::{evict_key, in_database};
 use crate::mesh::message::Message;
 use crate::scheduler::SLICE;
@@ -43,47 +44,47 @@ enum EvictionResult {
 
 /// Evicts keys while memory is over the limit, and records whether commands that need memory may run.
 #[inline]
-pub fn make_room(host: &mut impl EvictionHost) {
+pub fn make_room(core: &mut Core) {
     // Keys must not change while a script is suspended.
-    if host.scripting().is_busy() {
+    if core.scripting.is_busy() {
         return;
     }
-    let limits = &host.env().config().limits;
+    let limits = &core.env.config().limits;
     if limits.maxmemory == 0 {
-        host.eviction_mut().out_of_memory = false;
+        core.eviction.out_of_memory = false;
         return;
     }
     let tenacity = limits.maxmemory_eviction_tenacity;
-    host.eviction_mut().out_of_memory = if excess(host) > 0 {
-        evict_for(host, time_limit(tenacity)) == EvictionResult::NothingToEvict
+    core.eviction.out_of_memory = if excess(core) > 0 {
+        evict_for(core, time_limit(tenacity)) == EvictionResult::NothingToEvict
     } else {
-        host.evictor().note_below_limit();
+        core.evictor().note_below_limit();
         false
     };
 }
 
 /// Called by the cron: publishes this core's memory, and has the event loop evict if that is necessary.
-pub fn check_memory(host: &mut impl EvictionHost) {
-    let mut evictor = host.evictor();
+pub fn check_memory(core: &mut Core) {
+    let mut evictor = core.evictor();
     let (shared, has_siblings) = (evictor.env.process().memory(), evictor.env.process().core_count() > 1);
     if mem::replace(&mut evictor.eviction.charges_seen, shared.charges()) != shared.charges() && has_siblings
     {
         evictor.find_candidate(CRON_SAMPLES);
     }
-    publish_memory(host);
-    if excess(host) > 0 {
-        host.eviction_mut().is_due = true;
+    publish_memory(core);
+    if excess(core) > 0 {
+        core.eviction.is_due = true;
     } else {
-        host.evictor().note_below_limit();
+        core.evictor().note_below_limit();
     }
 }
 
 /// Evicts for one time slice. The event loop calls this while [`Eviction::is_due`](super::Eviction::is_due).
-pub fn continue_eviction(host: &mut impl EvictionHost) {
-    host.eviction_mut().is_due = false;
-    publish_memory(host);
-    evict_for(host, SLICE);
-    let Evictor { mesh, eviction, .. } = host.evictor();
+pub fn continue_eviction(core: &mut Core) {
+    core.eviction.is_due = false;
+    publish_memory(core);
+    evict_for(core, SLICE);
+    let Evictor { mesh, eviction, .. } = core.evictor();
     mem::take(&mut eviction.waiting).into_iter().for_each(|core| mesh.send(core, || Message::Evicted));
 }
 
@@ -98,14 +99,14 @@ fn time_limit(tenacity: u32) -> Duration {
 }
 
 /// Evicts keys, or has siblings do so, until memory is below the limit or `limit` has passed.
-fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
-    let is_loading = host.is_loading();
-    let evictor = host.evictor();
+fn evict_for(core: &mut Core, limit: Duration) -> EvictionResult {
+    let is_loading = core.is_loading();
+    let evictor = core.evictor();
     let is_forbidden = is_loading || evictor.must_not_evict();
     evictor.telemetry.timer().stop();
     let start = Instant::now();
-    let result = evict_until(host, is_forbidden, || start.elapsed() >= limit);
-    let mut evictor = host.evictor();
+    let result = evict_until(core, is_forbidden, || start.elapsed() >= limit);
+    let mut evictor = core.evictor();
     evictor.telemetry.note_latency(evictor.env, "eviction-cycle", start.elapsed());
     match result {
         EvictionResult::MoreToEvict => evictor.eviction.is_due = true,
@@ -114,7 +115,7 @@ fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
             evictor.note_below_limit();
             return EvictionResult::BelowLimit;
         }
-        EvictionResult::WaitingFor(core) => evictor.wait_for(core),
+        EvictionResult::WaitingFor(core_index) => evictor.wait_for(core_index),
         EvictionResult::BelowLimit | EvictionResult::NothingToEvict => {}
     }
     match result {
@@ -124,23 +125,19 @@ fn evict_for(host: &mut impl EvictionHost, limit: Duration) -> EvictionResult {
     result
 }
 
-fn evict_until(
-    host: &mut impl EvictionHost,
-    is_forbidden: bool,
-    is_late: impl Fn() -> bool,
-) -> EvictionResult {
-    let evicts = host.env().config().limits.maxmemory_policy != MaxmemoryPolicy::NoEviction;
-    let (own, has_siblings) = (host.env().index(), host.env().process().core_count() > 1);
+fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) -> EvictionResult {
+    let evicts = core.env.config().limits.maxmemory_policy != MaxmemoryPolicy::NoEviction;
+    let (own, has_siblings) = (core.env.index(), core.env.process().core_count() > 1);
     let mut steps = 0;
     let mut must_stop = || {
         steps += 1;
         steps % BATCH == 0 && is_late()
     };
     loop {
-        if !pay_debt(host, evicts && !is_forbidden, &mut must_stop) {
+        if !pay_debt(core, evicts && !is_forbidden, &mut must_stop) {
             return EvictionResult::MoreToEvict;
         }
-        let excess = excess(host);
+        let excess = excess(core);
         if excess <= 0 {
             return EvictionResult::BelowLimit;
         } else if !evicts {
@@ -148,61 +145,61 @@ fn evict_until(
         } else if must_stop() {
             return EvictionResult::MoreToEvict;
         }
-        let is_loading = host.is_loading();
-        let mut evictor = host.evictor();
+        let is_loading = core.is_loading();
+        let mut evictor = core.evictor();
         if has_siblings && !is_forbidden {
             evictor.find_candidate(1);
         }
         evictor.publish_offer(is_loading);
-        let Some(core) = evictor.best_core() else { return EvictionResult::NothingToEvict };
+        let Some(core_index) = evictor.best_core() else { return EvictionResult::NothingToEvict };
         let (shared, limit) = (evictor.env.process().memory(), evictor.eviction.limit);
-        if core != own && shared.debt(core) >= limit.debt_max {
-            return EvictionResult::WaitingFor(core);
+        if core_index != own && shared.debt(core_index) >= limit.debt_max {
+            return EvictionResult::WaitingFor(core_index);
         }
-        if shared.charge(core, if has_siblings { limit.step } else { excess }) && core != own {
+        if shared.charge(core_index, if has_siblings { limit.step } else { excess }) && core_index != own {
             probe::mark(Mark::SiblingMustEvict);
-            evictor.mesh.send(core, || Message::Evict { waits: false });
+            evictor.mesh.send(core_index, || Message::Evict { waits: false });
         }
     }
 }
 
 /// Frees what this core owes, as long as no sibling has keys that should go first. The rest of the debt is cancelled, and
 /// so is charged anew. Returns false if some is left for later.
-fn pay_debt(host: &mut impl EvictionHost, may_evict: bool, must_stop: &mut impl FnMut() -> bool) -> bool {
-    let debt = host.env().process().memory().debt(host.env().index());
+fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bool) -> bool {
+    let debt = core.env.process().memory().debt(core.env.index());
     if debt == 0 {
         return true;
     }
-    let (before, has_siblings) = (counted_memory(host), host.env().process().core_count() > 1);
+    let (before, has_siblings) = (counted_memory(core), core.env.process().core_count() > 1);
     let (least_score, mut keys_left) =
-        (host.evictor().score_of_siblings(), host.evictor().own_candidates() / KEYS_PART + 1);
+        (core.evictor().score_of_siblings(), core.evictor().own_candidates() / KEYS_PART + 1);
     let mut paid = debt;
-    while before - counted_memory(host) < debt {
-        if !host.data().garbage().is_empty() {
+    while before - counted_memory(core) < debt {
+        if !core.data.garbage().is_empty() {
             probe::mark(Mark::EvictionFreesGarbage);
-            host.data_mut().garbage_mut().free_some(FREE_STEP);
+            core.data.garbage_mut().free_some(FREE_STEP);
         } else if may_evict
             && keys_left > 0
-            && host.evictor().find_candidate(1).is_some_and(|score| score >= least_score)
-            && let Some((db, slot, key)) = host.eviction_mut().pool.take_best()
+            && core.evictor().find_candidate(1).is_some_and(|score| score >= least_score)
+            && let Some((db, slot, key)) = core.eviction.pool.take_best()
         {
-            in_database(host, db, |host| evict_key(host, slot, &key));
+            in_database(core, db, |core| evict_key(core, slot, &key));
             probe::mark(Mark::KeyIsEvicted);
             keys_left -= 1;
         } else {
             break;
         }
         if must_stop() {
-            paid = (before - counted_memory(host)).clamp(0, debt);
+            paid = (before - counted_memory(core)).clamp(0, debt);
             break;
         }
     }
     if has_siblings && may_evict {
-        host.evictor().find_candidate(1);
+        core.evictor().find_candidate(1);
     }
-    settle(host, paid);
+    settle(core, paid);
     // A sibling that has charged this core meanwhile has sent no message, because there was a debt already.
-    host.eviction_mut().is_due |= host.env().process().memory().debt(host.env().index()) > 0;
+    core.eviction.is_due |= core.env.process().memory().debt(core.env.index()) > 0;
     paid == debt
 }
 

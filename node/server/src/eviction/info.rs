@@ -11,7 +11,7 @@ view! {
         telemetry: &'a Telemetry,
         eviction: &'a Eviction,
     }
-    pub trait HasEvictionInfo { fn eviction_info(&self); }
+    pub fn eviction_info(&self);
 }
 
 impl EvictionInfo<'_> {

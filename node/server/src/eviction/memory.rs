@@ -6,7 +6,7 @@
 
 use runtime::allocator;
 
-use crate::eviction::EvictionHost;
+use crate::core::Core;
 use crate::process::env::Env;
 
 /// The steps of all cores add up to at most this part of the limit, and their debts to at most that one.
@@ -23,48 +23,48 @@ pub fn used_memory(env: &Env) -> u64 {
 }
 
 /// Publishes this core's memory use and its keys to the other cores.
-pub fn publish_memory(host: &mut impl EvictionHost) {
-    settle(host, 0);
+pub fn publish_memory(core: &mut Core) {
+    settle(core, 0);
 }
 
 /// The same, and clears `paid` bytes of its debt.
-pub(super) fn settle(host: &mut impl EvictionHost, paid: i64) {
+pub(super) fn settle(core: &mut Core, paid: i64) {
     // First, or a sibling might evict keys for garbage that it does not know of.
-    let is_loading = host.is_loading();
-    host.evictor().publish_offer(is_loading);
-    host.evictor().mesh.measure_buffers();
-    let counted = counted_memory(host);
-    host.eviction_mut().published = counted;
-    host.env().process().memory().publish(host.env().index(), used_memory(host.env()), counted, paid);
+    let is_loading = core.is_loading();
+    core.evictor().publish_offer(is_loading);
+    core.evictor().mesh.measure_buffers();
+    let counted = counted_memory(core);
+    core.eviction.published = counted;
+    core.env.process().memory().publish(core.env.index(), used_memory(&core.env), counted, paid);
 }
 
 /// The memory of this core that counts toward `maxmemory`.
-pub(super) fn counted_memory(host: &impl EvictionHost) -> i64 {
-    used_memory(host.env()) as i64 - host.not_counted_for_eviction() as i64
+pub(super) fn counted_memory(core: &Core) -> i64 {
+    used_memory(&core.env) as i64 - core.not_counted_for_eviction() as i64
 }
 
 /// Publishes this core's memory if it has changed by a step. Returns the change that is not published.
 #[inline]
-pub fn publish_change(host: &mut impl EvictionHost) -> i64 {
-    let change = counted_memory(host) - host.eviction().published;
-    if change.abs() < host.eviction().limit.step {
+pub fn publish_change(core: &mut Core) -> i64 {
+    let change = counted_memory(core) - core.eviction.published;
+    if change.abs() < core.eviction.limit.step {
         return change;
     }
-    publish_memory(host);
+    publish_memory(core);
     0
 }
 
 /// By how many bytes the process will exceed the limit when all debts are paid; 0 or less if it will not.
 #[inline]
-pub(super) fn excess(host: &mut impl EvictionHost) -> i64 {
-    let unpublished = publish_change(host);
-    (host.env().process().memory().balance() + unpublished).saturating_sub(host.eviction().limit.bytes)
+pub(super) fn excess(core: &mut Core) -> i64 {
+    let unpublished = publish_change(core);
+    (core.env.process().memory().balance() + unpublished).saturating_sub(core.eviction.limit.bytes)
 }
 
 /// Whether the process enforces `maxmemory` and is more than a quarter over it. Indexes are not built further then. The
 /// margin lets a full server rebuild its indexes after a restart.
-pub fn is_far_over_limit(host: &mut impl EvictionHost) -> bool {
-    excess(host) > host.eviction().limit.bytes / 4 && !host.evictor().must_not_evict()
+pub fn is_far_over_limit(core: &mut Core) -> bool {
+    excess(core) > core.eviction.limit.bytes / 4 && !core.evictor().must_not_evict()
 }
 
 /// `maxmemory` and what follows from it, in bytes.

@@ -37,10 +37,10 @@ pub use memory::{is_far_over_limit, publish_change, publish_memory, used_memory}
 use pool::Pool;
 
 use crate::client::pause::Pause;
-use crate::keyspace::{ChangeKeys, Data};
+use crate::keyspace::Data;
 use crate::mesh::Mesh;
-use crate::process::env::{Env, HasEnv};
-use crate::scripts::{HasScripts, Scripting};
+use crate::process::env::Env;
+use crate::scripts::Scripting;
 use crate::telemetry::Telemetry;
 
 /// The state of eviction.
@@ -128,8 +128,6 @@ impl Eviction {
     }
 }
 
-part!(pub trait HasEviction { fn eviction / eviction_mut -> Eviction });
-
 view! {
     /// Picks the keys to evict.
     pub struct Evictor<'a> {
@@ -143,16 +141,5 @@ view! {
         scripting: &'a Scripting,
         eviction: &'a mut Eviction,
     }
-    pub trait HasEvictor { fn evictor(&mut self); }
-}
-
-/// What it takes to keep memory below `maxmemory`.
-pub trait EvictionHost: HasEnv + HasEviction + HasEvictor + HasScripts + ChangeKeys {
-    /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`). These are the buffers for
-    /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
-    /// Nor must keys be evicted because others are on their way to a sibling, or for buffers that have a limit of their own.
-    fn not_counted_for_eviction(&self) -> u64;
-
-    /// Whether the core is loading its keys. No file and no replica would learn of an eviction then.
-    fn is_loading(&self) -> bool;
+    pub fn evictor(&mut self);
 }

@@ -15,11 +15,11 @@ use commands::{Args, CommandResult, Error, table};
 use crate::client::connection::Client;
 use crate::client::pause::Pause;
 use crate::client::permissions;
-use crate::client::permissions::Authorize;
 use crate::client::subscriber_rules::subscriber_forbids;
 use crate::cluster_node::route::{DOWN, INTERRUPTED, READ_ONLY};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::coordinator::Coordinator;
+use crate::core::Core;
 use crate::eviction::Eviction;
 use crate::keyspace::{Data, KeyReader};
 use crate::process::env::Env;
@@ -49,21 +49,16 @@ view! {
         aof: &'a Aof,
         replication: &'a Replication,
     }
-    pub trait HasAdmission { fn admission(&self); }
+    pub fn admission(&self);
 }
 
 /// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
 /// messages.
 #[inline(always)]
-pub fn check_client(
-    host: &mut impl Authorize,
-    client: &Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> CommandResult {
+pub fn check_client(core: &mut Core, client: &Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
     let is_restricted = command.flags & (table::PROTECTED | table::NO_MULTI) != 0;
     if !client.may_run_everything() || is_restricted {
-        permissions::check_permissions(host, client, command, args)?;
+        permissions::check_permissions(core, client, command, args)?;
     }
     if (client.is_subscriber() || client.is_monitor() || client.is_replica())
         && let Some(error) = subscriber_forbids(client, command)

@@ -11,16 +11,11 @@ use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
-use crate::command::Execute;
-use crate::coordinator::Coordinate;
 use crate::core::Core;
 use crate::exec::long_reply::{Begun, complete_reply};
 use crate::exec::server_commands::run_call;
-use crate::keyspace::{HasKeyReader, KeyEvents};
-use crate::propagation::{HasBatchWriter, Propagate};
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
-use crate::tracking::HasInvalidator;
 use crate::{blocking, ingress, keyspace};
 
 impl Core {
@@ -98,11 +93,10 @@ impl Core {
         }
         outcome
     }
-}
 
-impl Execute for Core {
+    /// The context for commands sent by `client` itself.
     #[inline(always)]
-    fn exec_context(&self, client: &Client) -> ExecContext {
+    pub fn exec_context(&self, client: &Client) -> ExecContext {
         let user = (!client.may_run_everything()).then(|| client.user().id());
         let session = client.session();
         let tracks = client.tracks_reads() && self.tracking.remembers(client.index());
@@ -119,8 +113,9 @@ impl Execute for Core {
         }
     }
 
+    /// Runs one command of any kind and counts it.
     #[inline(always)]
-    fn call_once(
+    pub fn call_once(
         &mut self,
         client: &mut Client,
         command: CommandRef,
@@ -166,12 +161,14 @@ impl Execute for Core {
         outcome
     }
 
-    fn run_handler(&mut self, call: &mut Call<'_>) -> CommandResult {
+    /// Runs the handler of a server command, without counting it.
+    pub fn run_handler(&mut self, call: &mut Call<'_>) -> CommandResult {
         run_call(self, call)
     }
 
+    /// Like [`Core::run_data`], but `amend` may change the effects before they are applied.
     #[inline(always)]
-    fn run_data_then(
+    pub fn run_data_then(
         &mut self,
         reply: &mut Reply,
         command: CommandRef,
@@ -255,8 +252,9 @@ impl Execute for Core {
         outcome
     }
 
+    /// Runs the commands of clients that are blocked on written keys. Within an atomic request this waits for its end.
     #[inline(always)]
-    fn serve_blocked(&mut self) {
+    pub fn serve_blocked(&mut self) {
         if self.blocked.has_due() {
             self.serve_waiters();
         }

@@ -8,15 +8,13 @@ use resp::{Mark, Reply};
 use runtime::clock::TscInstant;
 use runtime::executor;
 
-use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::HasLogClients;
 use crate::coordinator::Coordinator;
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::long_replies::OpenReply;
 use crate::process::env::Env;
 use crate::propagation::Propagation;
-use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::telemetry::{CommandRun, Telemetry};
 use crate::tracking::Tracking;
@@ -32,13 +30,8 @@ view! {
         tracking: &'a Tracking,
         scripting: &'a Scripting,
     }
-    pub trait HasLongReplies { fn long_replies(&mut self); }
+    pub fn long_replies(&mut self);
 }
-
-/// What it takes to write a reply in parts.
-pub trait WriteInParts: HasLongReplies + HasLogClients + Unblock + Spawn {}
-
-impl<H: HasLongReplies + HasLogClients + Unblock + Spawn> WriteInParts for H {}
 
 /// A command whose reply has begun.
 pub struct Begun<'a> {
@@ -53,15 +46,10 @@ pub struct Begun<'a> {
 /// Writes the rest of a reply. Returns false if that is left to a task, which takes the first part out of `reply`, and
 /// counts the command at the end.
 #[cold]
-pub fn complete_reply(
-    host: &mut impl WriteInParts,
-    begun: &Begun<'_>,
-    reply: &mut Reply,
-    mut rest: LongReply,
-) -> bool {
+pub fn complete_reply(core: &mut Core, begun: &Begun<'_>, reply: &mut Reply, mut rest: LongReply) -> bool {
     let Begun { command, args, context, start, mark } = *begun;
-    if !host.long_replies().may_reply_later(context) {
-        let entry = host.data().keys().get(key_slot(args[1]), args[1]).expect("the command has just read it");
+    if !core.long_replies().may_reply_later(context) {
+        let entry = core.data.keys().get(key_slot(args[1]), args[1]).expect("the command has just read it");
         while !rest.write(entry, reply, usize::MAX) {}
         return true;
     }
@@ -70,24 +58,24 @@ pub fn complete_reply(
     first.split_long_output();
     reply.truncate(mark);
     let (id, mut open) =
-        ((context.session, context.reply_seq), OpenReply::new(host.data().keys(), args[1], first, rest));
+        ((context.session, context.reply_seq), OpenReply::new(core.data.keys(), args[1], first, rest));
     open.spent_ns = start.elapsed_ns();
-    host.data_mut().begin_long_reply(id, open);
+    core.data.begin_long_reply(id, open);
     let words: Vec<Bytes> = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-    let request_bytes = host.long_replies().telemetry.request_bytes();
-    host.spawn(move |host| async move {
+    let request_bytes = core.long_replies().telemetry.request_bytes();
+    core.spawn(move |core| async move {
         loop {
             executor::yield_now().await;
-            let host = &mut *host.borrow_mut();
-            if let Some(whole) = host.data_mut().advance_long_reply(id) {
+            let core = &mut *core.borrow_mut();
+            if let Some(whole) = core.data.advance_long_reply(id) {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-                let interrupted = host.long_replies().telemetry.begin_request(request_bytes);
-                let mark = host.long_replies().count(command, &Args::new(&words), &whole);
-                host.log_clients().set_log_client(context.session, mark);
-                host.long_replies().telemetry.finish_request(whole.reply.len());
-                host.send_blocked_reply(context, &whole.reply, true);
-                host.data_mut().free_flushed();
-                return host.long_replies().telemetry.resume_request(interrupted);
+                let interrupted = core.long_replies().telemetry.begin_request(request_bytes);
+                let mark = core.long_replies().count(command, &Args::new(&words), &whole);
+                core.log_clients().set_log_client(context.session, mark);
+                core.long_replies().telemetry.finish_request(whole.reply.len());
+                core.send_blocked_reply(context, &whole.reply, true);
+                core.data.free_flushed();
+                return core.long_replies().telemetry.resume_request(interrupted);
             }
         }
     });

@@ -31,23 +31,19 @@ use base::probe::{self, Mark};
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, table};
 
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::handlers::client::apply_missed_kills;
-use crate::client::push::HasPusher;
 use crate::client::transaction::{Queued, exec_abort_for};
 use crate::cluster_node::route::KeySlots;
-use crate::command::{Admit, Demand, Execute, OUT_OF_MEMORY, Obstacle};
-use crate::coordinator::Coordinate;
+use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
-use crate::exec::admission::{HasAdmission, check_client};
+use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
-use crate::exec::place::{HasRouter, Place};
+use crate::exec::place::Place;
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::{Next, Path, Via};
-use crate::propagation::Propagate;
-use crate::pubsub::{HasPubSub, monitor};
+use crate::pubsub::monitor;
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};
@@ -340,30 +336,35 @@ fn reject_unknown(telemetry: &mut Telemetry, client: &mut Client, args: &Args<'_
 
 /// Writes the messages that have arrived for `client` while its command ran.
 #[inline(always)]
-fn write_deferred_pushes(host: &mut (impl HasClients + HasPusher + HasPubSub), client: &mut Client) {
-    if host.clients().has_deferred_pushes() {
-        let has_subscriptions = host.pubsub().of(client.index()).is_some();
-        host.pusher().write_deferred_pushes(client, has_subscriptions);
+fn write_deferred_pushes(core: &mut Core, client: &mut Client) {
+    if core.clients.has_deferred_pushes() {
+        let has_subscriptions = core.pubsub.of(client.index()).is_some();
+        core.pusher().write_deferred_pushes(client, has_subscriptions);
     }
 }
 
-impl Admit for Core {
+impl Core {
+    /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
     #[inline(always)]
-    fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
+    pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
         self.admission().check_owner(demand, is_migrating)
     }
 
-    fn refuses_commands(&self) -> bool {
+    /// Whether there is any command that the state of this core forbids.
+    pub fn refuses_commands(&self) -> bool {
         self.admission().refuses_commands()
     }
 
+    /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
+    /// asking them.
     #[inline]
-    fn process_refuses_commands(&self) -> bool {
+    pub fn process_refuses_commands(&self) -> bool {
         self.admission().process_refuses_commands()
     }
 
+    /// The flags of a command that runs now: those of its table row, or those that a script declares.
     #[inline]
-    fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
+    pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {
         self.scripting.flags_of(command, args)
     }
 }

@@ -46,7 +46,7 @@ view! {
         scripting: &'a Scripting,
         migration: &'a Migration,
     }
-    pub trait HasRouter { fn router(&self); }
+    pub fn router(&self);
 }
 
 impl Router<'_> {

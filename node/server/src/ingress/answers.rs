@@ -3,9 +3,10 @@
 use base::probe::{self, Mark};
 use resp::{Proto, Reply};
 
-use crate::blocking::{Unblock, WaitResult, finish_blocked};
+use crate::blocking::{WaitResult, finish_blocked};
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::core::Core;
 use crate::ingress::Ingress;
 use crate::mesh::frame::Answer;
 use crate::mesh::message::Message;
@@ -13,7 +14,6 @@ use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::tracking::HasInvalidator;
 
 view! {
     /// Passes on the replies of forwarded commands.
@@ -23,7 +23,7 @@ view! {
         clients: &'a mut Clients,
         ingress: &'a mut Ingress,
     }
-    pub trait HasAnswerer { fn answerer(&mut self); }
+    pub fn answerer(&mut self);
 }
 
 impl Answerer<'_> {
@@ -118,20 +118,20 @@ impl Answerer<'_> {
 }
 
 /// Takes replies and invalidations sent by a sibling.
-pub fn take_replies(host: &mut (impl HasAnswerer + HasInvalidator + Unblock), mut frames: &[u8]) {
+pub fn take_replies(core: &mut Core, mut frames: &[u8]) {
     while !frames.is_empty() {
         let (index, generation, answer) = frame::read_reply(&mut frames);
-        let session = SessionId { core: host.env().index(), index, generation };
+        let session = SessionId { core: core.env.index(), index, generation };
         match answer {
             Answer::Reply(reply_seq, resp) => {
-                host.answerer().store_replies(session, (reply_seq, resp), &mut frames)
+                core.answerer().store_replies(session, (reply_seq, resp), &mut frames)
             }
             Answer::EndOfWait(resp) => {
-                let lent = host.answerer().ingress.lent_replies.take(frame::ending_wait(session), 0);
+                let lent = core.answerer().ingress.lent_replies.take(frame::ending_wait(session), 0);
                 let reply = lent.unwrap_or_else(|| Reply::from_encoded(resp.to_vec(), Proto::default()));
-                finish_blocked(host, session, &reply, WaitResult::Ran);
+                finish_blocked(core, session, &reply, WaitResult::Ran);
             }
-            Answer::Invalidation(kind, keys) => host.invalidator().on_invalidation(session, kind, &keys),
+            Answer::Invalidation(kind, keys) => core.invalidator().on_invalidation(session, kind, &keys),
         }
     }
 }

@@ -7,43 +7,26 @@ use std::mem;
 
 use base::Slot;
 use commands::table::{self, CommandRef, CrossCore, Merge, Run, ServerCommand};
-use commands::{Args, CommandResult, Error};
+use commands::{Args, CommandResult};
 use config::Config;
 use resp::{Reply, parse_integer};
 use runtime::clock::TscInstant;
 
 use crate::admin::debug;
 use crate::admin::report::{CoreReport, ReportRequest};
-use crate::client::HasClients;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::handlers::acl::is_log_reset;
 use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::ReplyEntry;
-use crate::command::Execute;
 use crate::coordinator::Cores;
-use crate::ingress::{HasAnswerer, HasCallCounter, HasForwarder};
-use crate::mesh::HasMesh;
+use crate::core::Core;
 use crate::mesh::frame::{Kind, Words};
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::pubsub::Publish;
-use crate::pubsub::monitor::{FeedMonitors, notify_monitors};
-use crate::telemetry::HasTelemetry;
-use crate::telemetry::hotkeys::handlers::{HasHotKeyTracker, start_tracking};
-
-/// Collects this core's share of a report. INFO reads nearly every subject, so this is a call upwards.
-pub trait CollectReports: HasEnv + HasTelemetry {
-    /// See [`CoreReport::collect`].
-    fn collect_report(&self, request: ReportRequest<'_>) -> Result<CoreReport, Error>;
-}
-
-/// Runs a command on all cores.
-pub trait FanOut:
-    HasMesh + HasForwarder + HasCallCounter + HasHotKeyTracker + FeedMonitors + Publish + Execute + CollectReports
-{
-}
+use crate::pubsub::monitor::notify_monitors;
+use crate::telemetry::hotkeys::handlers::start_tracking;
 
 /// How one call of a server command reaches the cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,9 +57,9 @@ pub(super) fn plan_of(env: &Env, command: CommandRef, args: &Args<'_>) -> Option
 /// PING is the health check of the whole process, so it also runs on the cores that may be stuck. Its reply is that of the
 /// client's core, which comes first, unless another has an error.
 #[inline]
-pub(super) fn plan_of_ping(host: &mut impl FanOut, command: CommandRef) -> Option<Plan> {
-    let now_ms = host.env().now_ms();
-    (matches!(command.run, Run::Server(ServerCommand::Ping)) && host.mesh_mut().pulses().is_any_late(now_ms))
+pub(super) fn plan_of_ping(core: &mut Core, command: CommandRef) -> Option<Plan> {
+    let now_ms = core.env.now_ms();
+    (matches!(command.run, Run::Server(ServerCommand::Ping)) && core.mesh.pulses().is_any_late(now_ms))
         .then_some(Plan::Parts(ReplyMerge::RandomNonNull(0)))
 }
 
@@ -107,70 +90,64 @@ pub(super) fn reply_merge(merge: Merge, config: &Config, args: &Args<'_>) -> Rep
 
 /// Runs a command on the cores of the process.
 pub(super) fn run_on_process(
-    host: &mut impl FanOut,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     plan: Plan,
 ) -> CommandResult {
-    let (start, noted) = (TscInstant::now(), host.telemetry().log_mark());
-    notify_monitors(host, client, command, args, host.env().index());
+    let (start, noted) = (TscInstant::now(), core.telemetry.log_mark());
+    notify_monitors(core, client, command, args, core.env.index());
     let mut outcome = Ok(());
     match plan {
-        Plan::Report => outcome = collect_reports(host, client, command, args),
-        Plan::SlotOwner(index) => run_at_slot_owner(host, args.get(index), client, command, args),
-        Plan::Parts(merge) => gather_parts(host, client, command, args, merge),
+        Plan::Report => outcome = collect_reports(core, client, command, args),
+        Plan::SlotOwner(index) => run_at_slot_owner(core, args.get(index), client, command, args),
+        Plan::Parts(merge) => gather_parts(core, client, command, args, merge),
     }
-    host.call_counter().count(command, args, start, outcome.is_err());
-    host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
+    core.call_counter().count(command, args, start, outcome.is_err());
+    core.telemetry.set_log_client(noted, client.peer(), client.name());
     if command.has_rule(table::BEFORE_LATER) {
         client.await_sibling();
     }
     client.count_commands(u64::from(!client.awaits_sibling()));
-    host.serve_blocked();
+    core.serve_blocked();
     outcome
 }
 
 /// Runs a command on the cores that it needs, and merges the replies.
 fn gather_parts(
-    host: &mut impl FanOut,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     merge: ReplyMerge,
 ) {
-    let (cores, own, now_ms) = (host.mesh().cores() as u16, host.env().index(), host.env().now_ms());
-    let is_needed = |core: &u16| match command.run {
-        _ if *core == own => false,
+    let (cores, own, now_ms) = (core.mesh.cores() as u16, core.env.index(), core.env.now_ms());
+    let is_needed = |core_index: &u16| match command.run {
+        _ if *core_index == own => false,
 
-        Run::Server(ServerCommand::Ping) => host.mesh_mut().pulses().is_late(*core, now_ms),
+        Run::Server(ServerCommand::Ping) => core.mesh.pulses().is_late(*core_index, now_ms),
         _ => true,
     };
     let siblings: Cores = (0..cores).filter(is_needed).collect();
     let gather = PartialReply::new(merge, 1 + siblings.len());
-    let mut forwarder = host.forwarder();
+    let mut forwarder = core.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
     let header = forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq);
     siblings.into_iter().for_each(|core| forwarder.send(&header, args, core));
-    run_part(host, client, command, args, reply_seq);
+    run_part(core, client, command, args, reply_seq);
 }
 
 /// Runs this core's part of a server command and stores the reply.
-fn run_part(
-    host: &mut (impl Execute + HasTelemetry),
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-    reply_seq: u32,
-) {
+fn run_part(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>, reply_seq: u32) {
     let Run::Server(kind) = command.run else { unreachable!("only server commands have parts") };
     let mut part = Reply::new(client.proto());
     let mark = part.mark();
     mem::swap(client.reply_mut(), &mut part);
-    let outcome = run_server_part(host, client, kind, command, args, (client.session(), reply_seq));
+    let outcome = run_server_part(core, client, kind, command, args, (client.session(), reply_seq));
     mem::swap(client.reply_mut(), &mut part);
     if let Err(error) = outcome {
-        host.telemetry_mut().fail(&mut part, mark, &error);
+        core.telemetry.fail(&mut part, mark, &error);
     }
     client.store_part(reply_seq, &part);
 }
@@ -178,50 +155,52 @@ fn run_part(
 /// Runs the handler of a server command as one part. `place` is the client's session and the number of its reply. A part
 /// that blocks writes nothing now and fills in its reply later.
 pub(super) fn run_server_part(
-    host: &mut impl Execute,
+    core: &mut Core,
     client: &mut Client,
     kind: ServerCommand,
     command: CommandRef,
     args: &Args<'_>,
     place: (SessionId, u32),
 ) -> CommandResult {
-    host.run_handler(&mut Call { client, kind, command, args, may_block: false, part: Some(place) })
+    core.run_handler(&mut Call { client, kind, command, args, may_block: false, part: Some(place) })
 }
 
 /// Runs a command on the core that owns the slot with this number. If there is none, the command runs here and replies
 /// with the error.
 fn run_at_slot_owner(
-    host: &mut impl FanOut,
+    core: &mut Core,
     number: Option<&&[u8]>,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
 ) {
     let number = number.and_then(|word| parse_integer(word)).and_then(|number| u16::try_from(number).ok());
-    let mut forwarder = host.forwarder();
-    let core =
+    let mut forwarder = core.forwarder();
+    let core_index =
         number.and_then(Slot::new).and_then(|slot| forwarder.core_of_slot(client, slot).ok().flatten());
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
-    match core {
-        Some(core) => {
-            forwarder.send(&forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq), args, core)
-        }
-        None => run_part(host, client, command, args, reply_seq),
+    match core_index {
+        Some(core_index) => forwarder.send(
+            &forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq),
+            args,
+            core_index,
+        ),
+        None => run_part(core, client, command, args, reply_seq),
     }
 }
 
 /// Collects this core's part of a report and requests the parts of the siblings.
 fn collect_reports(
-    host: &mut impl FanOut,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
     let Run::Server(kind) = command.run else { unreachable!("only server commands are reports") };
     if kind == ServerCommand::HotkeysStart {
-        start_tracking(host, args, true)?;
+        start_tracking(core, args, true)?;
     }
-    let report = host.collect_report(ReportRequest {
+    let report = core.collect_report(ReportRequest {
         command: kind,
         args,
         db: client.db(),
@@ -229,9 +208,9 @@ fn collect_reports(
         of_process: true,
     })?;
     let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-    let missing = host.env().process().core_count() - 1;
+    let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
-    let mut forwarder = host.forwarder();
+    let mut forwarder = core.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Report(Box::new(pending)));
     forwarder.send_to_all(&forwarder.header(client, Kind::Report, command, Slot::ZERO, reply_seq), args);
     Ok(())
@@ -244,13 +223,8 @@ fn merge_reports(report: &mut ReportPart, part: ReportPart) {
 }
 
 /// Adds a sibling's part to a report, and replies to the client after the last one.
-pub fn on_report(
-    host: &mut (impl HasEnv + HasTelemetry + HasClients + HasAnswerer),
-    session: SessionId,
-    reply_seq: u32,
-    part: ReportPart,
-) {
-    let Some(client) = host.clients_mut().of_mut(session) else { return };
+pub fn on_report(core: &mut Core, session: SessionId, reply_seq: u32, part: ReportPart) {
+    let Some(client) = core.clients.of_mut(session) else { return };
     let mut reply = Reply::new(client.proto());
     let Some(PendingReport { report, command, words, .. }) = client.add_report_part(reply_seq, part) else {
         return;
@@ -258,8 +232,8 @@ pub fn on_report(
     let Ok(report) = report.downcast::<CoreReport>() else { return };
     let words: Words<'_> = words.iter().map(|word| &word[..]).collect();
     let mark = reply.mark();
-    if let Err(error) = report.write(host, command, &Args::new(&words), &mut reply) {
-        host.telemetry_mut().fail(&mut reply, mark, &error);
+    if let Err(error) = report.write(core, command, &Args::new(&words), &mut reply) {
+        core.telemetry.fail(&mut reply, mark, &error);
     }
-    host.answerer().answer(session, reply_seq, &reply);
+    core.answerer().answer(session, reply_seq, &reply);
 }

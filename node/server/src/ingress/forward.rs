@@ -12,6 +12,7 @@ use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::cluster_node::route;
+use crate::core::Core;
 use crate::ingress::Ingress;
 use crate::ingress::queued::Outbox;
 use crate::mesh::frame::{Header, Kind, Words};
@@ -19,9 +20,8 @@ use crate::mesh::gates::{Pieces, Refusal};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::{Mesh, frame};
 use crate::process::Process;
-use crate::process::env::{Env, HasEnv};
-use crate::pubsub::monitor::{FeedMonitors, notify_monitors, notify_monitors_of_script};
-use crate::scripts::HasScripts;
+use crate::process::env::Env;
+use crate::pubsub::monitor::{notify_monitors, notify_monitors_of_script};
 use crate::telemetry::Telemetry;
 use crate::tracking::Tracking;
 
@@ -44,7 +44,7 @@ view! {
         tracking: &'a Tracking,
         ingress: &'a mut Ingress,
     }
-    pub trait HasForwarder { fn forwarder(&mut self); }
+    pub fn forwarder(&mut self);
 }
 
 /// How a command gets to its core.
@@ -58,33 +58,33 @@ pub enum Via {
     Gate,
 }
 
-/// Sends a command to `core`, which owns `slot`, and reserves the position of its reply.
+/// Sends a command to `core_index`, which owns `slot`, and reserves the position of its reply.
 pub fn forward(
-    host: &mut (impl HasEnv + HasForwarder + HasScripts + FeedMonitors),
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     slot: Slot,
-    core: u16,
+    core_index: u16,
     via: Via,
 ) -> CommandResult {
     let mut confined = None;
     if command.is_script() {
-        notify_monitors_of_script(host, client, command, args, core);
-        confined = host.scripting().confined_script(host.env().config(), command, args);
+        notify_monitors_of_script(core, client, command, args, core_index);
+        confined = core.scripting.confined_script(core.env.config(), command, args);
     } else if !matches!(command.run, Run::Data(_)) {
-        return host.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
+        return core.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
     }
     let is_large = args.was_received_apart(LARGE_REQUEST);
     let may_block = command.may_block(args) || is_large && is_restore(command);
-    notify_monitors(host, client, command, args, core);
+    notify_monitors(core, client, command, args, core_index);
     // A command that may block is counted when its wait ends, and only then does its client run the next one.
     if may_block {
         client.await_sibling()
     } else {
         client.count_commands(1)
     }
-    let mut forwarder = host.forwarder();
+    let mut forwarder = core.forwarder();
     let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
     let header = Header {
@@ -104,15 +104,15 @@ pub fn forward(
     };
     client.set_ahead(Ahead::InSlot(slot));
     if via == Via::Gate {
-        if core != header.session.core {
+        if core_index != header.session.core {
             forwarder.telemetry.count_forwarded();
         }
-        client.set_ahead(forwarder.ingress.outbox.add(core, &header, command, args));
+        client.set_ahead(forwarder.ingress.outbox.add(core_index, &header, command, args));
     } else if is_large && confined.is_none() {
         forwarder.ingress.large_request =
-            Some((core, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
+            Some((core_index, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
     } else {
-        forwarder.send(&header, args, core);
+        forwarder.send(&header, args, core_index);
     }
     Ok(())
 }

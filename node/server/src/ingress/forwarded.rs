@@ -5,81 +5,33 @@ use std::iter;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::{ClientTransport, Cluster};
-use commands::table::{self, CommandRef, Run};
+use commands::table::{self, Run};
 use commands::{Args, CommandResult, Error, Origin};
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::admin::report::ReportRequest;
-use crate::blocking::{ServeBlocked, confirm_wait, serve_local_waiters};
-use crate::client::HasClients;
+use crate::blocking::{confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::HasLogClients;
-use crate::client::postponed::HasPostponed;
 use crate::client::transaction::exec_abort_for;
-use crate::cluster_node::HasCluster;
 use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
-use crate::command::{Admit, Demand, Execute, Obstacle};
-use crate::eviction::{EvictionHost, make_room};
-use crate::ingress::LocateKeys;
-use crate::ingress::fan_out::{CollectReports, run_server_part};
+use crate::command::{Demand, Obstacle};
+use crate::core::Core;
+use crate::eviction::make_room;
+use crate::ingress::CallCounter;
+use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
-use crate::ingress::{CallCounter, HasAnswerer, HasCallCounter, HasForwarder, HasGatekeeper};
-use crate::keyspace::{HasWatch, KeyEvents, end_watches, watch_key};
+use crate::keyspace::{end_watches, watch_key};
+use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::mesh::{HasMesh, frame};
-use crate::migration::HasMigration;
-use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey, REQUESTS};
-use crate::process::session::SessionId;
-use crate::propagation::Propagate;
-use crate::pubsub::Publish;
-use crate::scripts::{Caller, HasInternalClient, Reach, with_internal_client};
-use crate::telemetry::HasTelemetry;
-use crate::tracking::HasInvalidator;
+use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
+use crate::scripts::{Caller, Reach, with_internal_client};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the
 /// owner.
 const HOPS_MAX: u8 = 64;
-
-/// Runs the requests of the siblings' clients.
-pub trait RunForwarded:
-    HasAnswerer
-    + HasCallCounter
-    + HasClients
-    + HasCluster
-    + HasInternalClient
-    + HasInvalidator
-    + HasLogClients
-    + HasMesh
-    + HasMigration
-    + HasPostponed
-    + HasPrefetcher
-    + HasWatch
-    + Admit
-    + CollectReports
-    + EvictionHost
-    + Execute
-    + Propagate
-    + ServeBlocked
-    + HasForwarder
-    + HasGatekeeper
-    + LocateKeys
-    + Publish
-{
-    /// Runs a script whose keys are all on this core.
-    fn run_forwarded_script(
-        &mut self,
-        caller: Caller,
-        command: CommandRef,
-        args: &Args<'_>,
-        reply: &mut Reply,
-    ) -> CommandResult;
-
-    /// Forgets all that this core keeps for a client of a sibling: its watched keys and its waits.
-    fn forget_forwarded_session(&mut self, session: SessionId);
-}
 
 /// A forwarded request.
 #[derive(Clone, Copy)]
@@ -96,87 +48,87 @@ struct Forwarded<'a> {
 type Hop = (u16, Kind);
 
 /// Runs commands from siblings, or holds them back.
-pub fn run_frames(host: &mut impl RunForwarded, frames: &[u8]) {
-    run_commands(host, frames, false);
+pub fn run_frames(core: &mut Core, frames: &[u8]) {
+    run_commands(core, frames, false);
 }
 
-pub(super) fn run_commands(host: &mut impl RunForwarded, mut frames: &[u8], is_ordered: bool) {
+pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool) {
     // They may have been sent after this iteration began, by a client that has seen a key's time pass.
-    host.env().update_clock();
+    core.env.update_clock();
     let mut unforeseen = frames.len();
     let (mut reply, mut words) =
-        (Reply::with_buffer(host.clients_mut().take_buffer(), Proto::default()), Words::new());
+        (Reply::with_buffer(core.clients.take_buffer(), Proto::default()), Words::new());
     while !frames.is_empty() {
         let start = frames;
         if frames.len() <= unforeseen {
-            unforeseen = prefetch_frames(host, frames);
+            unforeseen = prefetch_frames(core, frames);
         }
         let header = frame::read_request_into(&mut frames, &mut words);
         let queue = if header.kind == Kind::Exec { take_queue(&words, &mut frames) } else { &[] };
         let whole = &start[..start.len() - frames.len()];
-        host.telemetry_mut().begin_request(whole.len());
+        core.telemetry.begin_request(whole.len());
         if !try_forwarded(
-            host,
+            core,
             Forwarded { header: &header, args: &Args::new(&words), queue, is_ordered },
             &mut reply,
         ) {
-            host.postponed_mut().push_frames(header.session, whole);
+            core.postponed.push_frames(header.session, whole);
             continue;
         }
         if header.hops > 0 {
-            confirm_wait(host, header.session);
+            confirm_wait(core, header.session);
         }
-        host.telemetry_mut().timer().next_follows();
+        core.telemetry.timer().next_follows();
     }
-    host.telemetry_mut().timer().stop();
-    host.clients_mut().give_buffer(reply.into_buffer());
+    core.telemetry.timer().stop();
+    core.clients.give_buffer(reply.into_buffer());
 }
 
 /// Runs commands from siblings that were held back.
-pub fn run_postponed_frames(host: &mut impl RunForwarded, frames: &[u8]) {
-    run_frames(host, frames);
-    each_frame(frames).for_each(|(header, _)| confirm_wait(host, header.session));
+pub fn run_postponed_frames(core: &mut Core, frames: &[u8]) {
+    run_frames(core, frames);
+    each_frame(frames).for_each(|(header, _)| confirm_wait(core, header.session));
 }
 
 /// Runs a command whose arguments were moved here, or holds it back.
-pub fn run_large_request(host: &mut impl RunForwarded, header: &Header, buffers: Vec<Vec<u8>>) {
+pub fn run_large_request(core: &mut Core, header: &Header, buffers: Vec<Vec<u8>>) {
     let buffers: Vec<Bytes> = buffers.into_iter().map(Bytes::from).collect();
     let words: Words<'_> = buffers.iter().map(|buffer| &buffer[..]).collect();
     let args = &Args::from_buffers(&words, &buffers);
-    host.env().update_clock();
-    host.telemetry_mut().begin_request(args.request_len());
-    if !try_forwarded(host, Forwarded { header, args, queue: &[], is_ordered: false }, &mut Reply::default())
+    core.env.update_clock();
+    core.telemetry.begin_request(args.request_len());
+    if !try_forwarded(core, Forwarded { header, args, queue: &[], is_ordered: false }, &mut Reply::default())
     {
         let mut frames = Vec::new();
         frame::write_request(&mut frames, header, args);
-        host.postponed_mut().push_frames(header.session, &frames);
+        core.postponed.push_frames(header.session, &frames);
     }
-    host.telemetry_mut().timer().stop();
+    core.telemetry.timer().stop();
 }
 
 /// Prefetches the memory that the next commands need. Returns how many bytes of `frames` are not covered.
-fn prefetch_frames(host: &impl HasPrefetcher, frames: &[u8]) -> usize {
+fn prefetch_frames(core: &Core, frames: &[u8]) -> usize {
     let mut rest = frames;
     let mut batch = PrefetchBatch::default();
     let next = || (!rest.is_empty()).then(|| frame::skip_request(&mut rest));
     for (slot, key) in iter::from_fn(next).take(REQUESTS) {
         if let Some(key) = key {
-            host.prefetcher().prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key));
+            core.prefetcher().prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key));
         }
     }
-    host.prefetcher().prefetch_entries(&batch);
+    core.prefetcher().prefetch_entries(&batch);
     rest.len()
 }
 
 /// Runs, refuses or passes on one request, and sends its reply, for which `reply` is the buffer. Returns false if it
 /// must wait.
 #[inline(always)]
-fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &mut Reply) -> bool {
+fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> bool {
     let header = request.header;
-    let mut admitted = admit_forwarded(host, request);
+    let mut admitted = admit_forwarded(core, request);
     let begins_script = matches!(admitted, Ok(None)) && !header.is_confined && header.command().is_script();
     if begins_script {
-        admitted = begin_script(host, header.command(), request.args, header.slot, context_of(header, true))
+        admitted = begin_script(core, header.command(), request.args, header.slot, context_of(header, true))
             .map(|()| None);
     }
     let has_script = begins_script && admitted.is_ok();
@@ -185,80 +137,80 @@ fn try_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &m
         probe::mark(Mark::ForwardedCommandIsPostponed);
         return false;
     }
-    if header.session.core != host.env().index() {
-        host.telemetry_mut().count_run_for_sibling();
+    if header.session.core != core.env.index() {
+        core.telemetry.count_run_for_sibling();
     }
     reply.proto = header.proto;
     if header.tracks {
-        host.invalidator().hold_invalidations(header.session);
+        core.invalidator().hold_invalidations(header.session);
     }
-    let noted = host.telemetry().log_mark();
+    let noted = core.telemetry.log_mark();
     let outcome = match admitted {
-        Ok(None) => run_forwarded(host, request, reply),
+        Ok(None) => run_forwarded(core, request, reply),
         Ok(Some(hop)) => {
             probe::mark(Mark::ForwardedCommandFollowsSlot);
-            pass_on(host, request, hop, reply);
+            pass_on(core, request, hop, reply);
             Ok(())
         }
-        Err(obstacle) => refuse_forwarded(host, header, obstacle),
+        Err(obstacle) => refuse_forwarded(core, header, obstacle),
     };
     if let Err(error) = outcome {
-        host.telemetry_mut().fail(reply, (0, 0), &error);
+        core.telemetry.fail(reply, (0, 0), &error);
     }
-    host.log_clients().set_log_client(header.session, noted);
+    core.log_clients().set_log_client(header.session, noted);
     if !reply.is_empty() {
-        host.telemetry_mut().finish_request(reply.len());
-        host.answerer().answer(header.session, header.reply_seq, reply);
+        core.telemetry.finish_request(reply.len());
+        core.answerer().answer(header.session, header.reply_seq, reply);
     }
     if header.tracks {
-        host.invalidator().release_invalidations();
+        core.invalidator().release_invalidations();
     }
     reply.clear();
     if has_script {
-        finish_script(host);
+        finish_script(core);
     }
     // Serve blocked clients before the next command, which may belong to the same pipeline. It must not take
     // elements that they wait for.
     if request.is_ordered {
-        serve_local_waiters(host);
+        serve_local_waiters(core);
     } else {
-        host.serve_blocked();
+        core.serve_blocked();
     }
     true
 }
 
 /// Checks a request as a whole. `None` if it may run here.
 #[inline(always)]
-fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Result<Option<Hop>, Obstacle> {
+fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop>, Obstacle> {
     let Forwarded { header, args, queue, .. } = request;
-    if host.postponed().has_commands_of(header.session) {
+    if core.postponed.has_commands_of(header.session) {
         return Err(Obstacle::Later);
     }
-    make_room(host);
+    make_room(core);
     match header.kind {
-        Kind::Run | Kind::Asking => admit_frame(host, header, args, !request.is_ordered),
+        Kind::Run | Kind::Asking => admit_frame(core, header, args, !request.is_ordered),
         Kind::Exec => {
             for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
-                match admit_frame(host, &Header { hops: header.hops, ..queued }, &Args::new(&words), true)? {
+                match admit_frame(core, &Header { hops: header.hops, ..queued }, &Args::new(&words), true)? {
                     None => {}
                     // MIGRATE may have taken only some of the transaction's keys.
                     Some((_, Kind::Asking)) => return Err(Obstacle::Route(TRY_AGAIN)),
-                    Some((core, _)) => return Ok(Some((core, Kind::Exec))),
+                    Some((core_index, _)) => return Ok(Some((core_index, Kind::Exec))),
                 }
             }
-            if host.cluster().has_open_slots() {
+            if core.cluster.has_open_slots() {
                 let mut reach = Reach::default();
                 for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
                     reach.add_command(queued.command(), &Args::new(&words));
                 }
-                reach.check_open_slots(host.cluster(), &[]).map_err(Obstacle::Route)?;
+                reach.check_open_slots(&core.cluster, &[]).map_err(Obstacle::Route)?;
             }
             Ok(None)
         }
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
         // It does not wait, because the core that received the command has checked its own pause.
         Kind::Part => {
-            match host.check_owner(Demand::request(header.command(), header.command().flags), false) {
+            match core.check_owner(Demand::request(header.command(), header.command().flags), false) {
                 Err(Obstacle::Later) => Ok(None),
                 admitted => admitted.map(|()| None),
             }
@@ -270,27 +222,27 @@ fn admit_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>) -> Resu
 /// Routes and checks one command.
 #[inline(always)]
 fn admit_frame(
-    host: &impl RunForwarded,
+    core: &Core,
     header: &Header,
     args: &Args<'_>,
     may_wait: bool,
 ) -> Result<Option<Hop>, Obstacle> {
     let command = header.command();
-    let flags = host.flags_of(command, args);
-    let on_replicas = OnReplicas::of(host.env(), host.cluster(), true, || flags);
+    let flags = core.flags_of(command, args);
+    let on_replicas = OnReplicas::of(&core.env, &core.cluster, true, || flags);
     let route_flags = RouteFlags { on_replicas, ..route_flags_of(header) };
-    let route = host.key_reader().route(command, args, header.db, header.slot, route_flags);
+    let route = core.key_reader().route(command, args, header.db, header.slot, route_flags);
     // It waits here until the replicas know that its key has left.
     let is_leaving = matches!(route, Route::Ask(_))
-        && host.migration().holds_command(Some(header.slot), command, args, || flags);
+        && core.migration.holds_command(Some(header.slot), command, args, || flags);
     if route != Route::Here && !is_leaving {
-        return next_hop_of(host.cluster(), header, route).map(Some);
+        return next_hop_of(&core.cluster, header, route).map(Some);
     }
     let demand = Demand { may_wait, ..Demand::request(command, flags) };
     // Reads wait too: the new owner may already take writes.
-    let is_migrating = host.migration().holds_writes_in(header.slot)
-        || host.migration().holds_unnamed_writes(command, flags) && !header.is_confined;
-    host.check_owner(demand, is_migrating).map(|()| None)
+    let is_migrating = core.migration.holds_writes_in(header.slot)
+        || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined;
+    core.check_owner(demand, is_migrating).map(|()| None)
 }
 
 /// How a command is routed, and the commands that it calls if it is a script.
@@ -311,50 +263,41 @@ fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, 
 }
 
 /// Sends a request after its keys. A transaction whose watched keys have changed or left ends here.
-fn pass_on(
-    host: &mut (impl KeyEvents + HasMesh),
-    request: Forwarded<'_>,
-    (core, kind): Hop,
-    reply: &mut Reply,
-) {
+fn pass_on(core: &mut Core, request: Forwarded<'_>, (core_index, kind): Hop, reply: &mut Reply) {
     let Forwarded { header, args, queue, .. } = request;
-    if kind == Kind::Exec && end_watches(host, header.session) {
+    if kind == Kind::Exec && end_watches(core, header.session) {
         return reply.null_array();
     }
-    if let Some(out) = host.mesh_mut().requests(core) {
+    if let Some(out) = core.mesh.requests(core_index) {
         frame::write_request(out, &Header { kind, hops: header.hops + 1, ..*header }, args);
         out.extend_from_slice(queue);
     }
 }
 
-fn refuse_forwarded(
-    host: &mut (impl KeyEvents + HasTelemetry),
-    header: &Header,
-    obstacle: Obstacle,
-) -> CommandResult {
+fn refuse_forwarded(core: &mut Core, header: &Header, obstacle: Obstacle) -> CommandResult {
     probe::mark(Mark::ForwardedCommandIsRefused);
     if header.kind == Kind::Exec {
-        end_watches(host, header.session);
+        end_watches(core, header.session);
     }
     let error = match obstacle {
         Obstacle::State(reason) if header.kind == Kind::Exec => exec_abort_for(&reason),
         obstacle => obstacle.into_error(),
     };
-    if header.counts { host.telemetry_mut().reject_command(header.command(), error) } else { Err(error) }
+    if header.counts { core.telemetry.reject_command(header.command(), error) } else { Err(error) }
 }
 
 /// Runs a request that was admitted.
 #[inline(always)]
-fn run_forwarded(host: &mut impl RunForwarded, request: Forwarded<'_>, reply: &mut Reply) -> CommandResult {
+fn run_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> CommandResult {
     let Forwarded { header, args, queue, .. } = request;
     match header.kind {
         Kind::Run | Kind::Asking | Kind::Queued | Kind::Refused | Kind::Part => {
-            return run_frame(host, header, args, reply, true);
+            return run_frame(core, header, args, reply, true);
         }
-        Kind::Report => report_to_sibling(host, header, args, reply),
-        Kind::Exec => exec_frames(host, header, queue_len(args), queue, reply),
-        Kind::Watch => watch_frame(host, header, args, reply),
-        Kind::Forget => host.forget_forwarded_session(header.session),
+        Kind::Report => report_to_sibling(core, header, args, reply),
+        Kind::Exec => exec_frames(core, header, queue_len(args), queue, reply),
+        Kind::Watch => watch_frame(core, header, args, reply),
+        Kind::Forget => core.forget_forwarded_session(header.session),
     }
     Ok(())
 }
@@ -368,7 +311,7 @@ pub(super) fn context_of(header: &Header, may_block: bool) -> ExecContext {
 }
 
 fn run_frame(
-    host: &mut impl RunForwarded,
+    core: &mut Core,
     header: &Header,
     args: &Args<'_>,
     reply: &mut Reply,
@@ -381,7 +324,7 @@ fn run_frame(
     let own_args;
     let args = match args.split_last().filter(|_| header.is_confined) {
         Some((body, words)) => {
-            host.scripting_mut().adopt_script(words[1], body);
+            core.scripting.adopt_script(words[1], body);
             own_args = Args::new(words);
             &own_args
         }
@@ -389,19 +332,19 @@ fn run_frame(
     };
     if may_block {
         // Only such a command has a request of its own; commands in a transaction do not.
-        let CallCounter { env, telemetry, .. } = host.call_counter();
+        let CallCounter { env, telemetry, .. } = core.call_counter();
         telemetry.log_large_request(env, command, args);
     }
     let (session, context) = (header.session, context_of(header, may_block));
     match command.run {
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());
-            let was_suspended = host.scripting().is_suspended();
+            let was_suspended = core.scripting.is_suspended();
             let caller =
                 Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
-            let outcome = host.run_forwarded_script(caller, command, args, reply);
-            if was_suspended || !host.scripting().is_suspended() {
-                host.call_counter().count_script(
+            let outcome = core.run_forwarded_script(caller, command, args, reply);
+            if was_suspended || !core.scripting.is_suspended() {
+                core.call_counter().count_script(
                     command,
                     args,
                     start,
@@ -411,24 +354,19 @@ fn run_frame(
             }
             outcome
         }
-        Run::Server(kind) => with_internal_client(host, reply, context, |core, client| {
+        Run::Server(kind) => with_internal_client(core, reply, context, |core, client| {
             run_server_part(core, client, kind, command, args, (session, header.reply_seq))
         }),
-        _ => host.run_data(reply, command, args, Some(header.slot), context),
+        _ => core.run_data(reply, command, args, Some(header.slot), context),
     }
 }
 
 /// Collects this core's part of a report and sends it. An error is sent as the reply.
-fn report_to_sibling(
-    host: &mut (impl CollectReports + HasMesh),
-    header: &Header,
-    args: &Args<'_>,
-    reply: &mut Reply,
-) {
+fn report_to_sibling(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) {
     let command = header.command();
     let Run::Server(kind) = command.run else { return };
     let message = SizedMessage::try_new(|| {
-        let report = host.collect_report(ReportRequest {
+        let report = core.collect_report(ReportRequest {
             command: kind,
             args,
             db: header.db,
@@ -438,41 +376,36 @@ fn report_to_sibling(
         Ok(Message::Report(header.session, header.reply_seq, Box::new(report)))
     });
     match message {
-        Ok(message) => host.mesh_mut().send(header.session.core, message),
-        Err(error) => host.telemetry_mut().fail(reply, reply.mark(), &error),
+        Ok(message) => core.mesh.send(header.session.core, message),
+        Err(error) => core.telemetry.fail(reply, reply.mark(), &error),
     }
 }
 
 /// Runs a sibling's transaction of `count` commands, which are the frames of `queue`.
-fn exec_frames(host: &mut impl RunForwarded, exec: &Header, count: usize, queue: &[u8], reply: &mut Reply) {
-    host.telemetry_mut().timer().stop();
+fn exec_frames(core: &mut Core, exec: &Header, count: usize, queue: &[u8], reply: &mut Reply) {
+    core.telemetry.timer().stop();
     let start = TscInstant::now();
-    if end_watches(host, exec.session) {
+    if end_watches(core, exec.session) {
         reply.null_array();
     } else {
-        host.begin_batch();
+        core.begin_batch();
         reply.array(count);
         for (header, words) in each_frame(queue) {
             let mark = reply.mark();
-            if let Err(error) = run_frame(host, &header, &Args::new(&words), reply, false) {
-                host.telemetry_mut().fail(reply, mark, &error);
+            if let Err(error) = run_frame(core, &header, &Args::new(&words), reply, false) {
+                core.telemetry.fail(reply, mark, &error);
             }
         }
-        host.end_batch();
+        core.end_batch();
     }
-    host.call_counter().count(exec.command(), &Args::new(&[b"exec"]), start, false);
+    core.call_counter().count(exec.command(), &Args::new(&[b"exec"]), start, false);
 }
 
 /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.
-fn watch_frame(
-    host: &mut (impl KeyEvents + HasCluster),
-    header: &Header,
-    args: &Args<'_>,
-    reply: &mut Reply,
-) {
-    watch_key(host, header.session, header.db, header.slot, args[1]);
-    if !host.cluster().is_mine_or_my_masters(header.slot) || !host.cluster().has_keys_of_process() {
-        host.watch_mut().written(header.db, args[1]);
+fn watch_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) {
+    watch_key(core, header.session, header.db, header.slot, args[1]);
+    if !core.cluster.is_mine_or_my_masters(header.slot) || !core.cluster.has_keys_of_process() {
+        core.watch.written(header.db, args[1]);
     }
     reply.ok();
 }

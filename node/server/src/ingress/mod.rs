@@ -32,20 +32,20 @@ mod slot_scripts;
 #[cfg(test)]
 mod tests;
 
-pub use answers::{HasAnswerer, take_replies};
+pub use answers::take_replies;
 use bytes::Bytes;
 use commands::Args;
 use commands::table::CommandRef;
 pub use cross_core::{
-    LocateKeys, RunAcrossCores, admit_across_cores, check_script_write, cores_of_command, finish_cross_core,
-    has_copies, open_request, rerun_cross_core_wait, run_data_across_cores, run_server_command,
+    admit_across_cores, check_script_write, cores_of_command, finish_cross_core, has_copies, open_request,
+    rerun_cross_core_wait, run_data_across_cores, run_server_command,
 };
-pub use fan_out::{CollectReports, FanOut, on_report};
-pub use forward::{HasForwarder, Via, forward};
-pub use forwarded::{RunForwarded, run_frames, run_large_request, run_postponed_frames};
+pub use fan_out::on_report;
+pub use forward::{Via, forward};
+pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
-pub use queued::{HasGatekeeper, QueueRequests, run_pieces, submit_pipelines};
-pub use request::{Next, Path, RunRequests, choose_path, run_request};
+pub use queued::{run_pieces, submit_pipelines};
+pub use request::{Next, Path, choose_path, run_request};
 use resp::Reply;
 use runtime::clock::TscInstant;
 pub use slot_scripts::finish_script;
@@ -116,7 +116,7 @@ view! {
         propagation: &'a Propagation,
         scripting: &'a Scripting,
     }
-    pub trait HasCallCounter { fn call_counter(&mut self); }
+    pub fn call_counter(&mut self);
 }
 
 impl CallCounter<'_> {

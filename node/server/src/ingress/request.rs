@@ -6,24 +6,19 @@ use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
 use config::ParallelScripts;
 
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::reply_queue::Ahead;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route::{self, KeySlots};
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
-use crate::ingress::cross_core::{self, LocateKeys, Locator, OpenRequest, counts_moving_keys};
-use crate::ingress::fan_out::{FanOut, plan_of, plan_of_ping, run_on_process};
+use crate::core::Core;
+use crate::ingress::cross_core::{self, Locator, OpenRequest, counts_moving_keys};
+use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
+use crate::ingress::queued;
 use crate::ingress::slot_scripts::begin_script;
-use crate::ingress::{QueueRequests, queued};
-use crate::keyspace::ChangeKeys;
 use crate::scripts::ScriptKeys;
-use crate::tracking::HasTracking;
-
-/// Starts a request in any of the ways of the ingress.
-pub trait RunRequests: FanOut + LocateKeys + HasClients + HasTracking + ChangeKeys + QueueRequests {}
 
 /// What is left for `exec` to do with a request.
 #[must_use]
@@ -58,13 +53,13 @@ pub enum Path {
 /// must wait for their replies.
 #[inline(always)]
 pub fn choose_path(
-    host: &mut impl RunRequests,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     keys: KeySlots,
 ) -> Option<Path> {
-    let path = path_of(host, client, command, args, keys);
+    let path = path_of(core, client, command, args, keys);
     if !client.may_send_ahead(args) {
         probe::mark(Mark::PipelineWaitsForSiblings);
         return None;
@@ -72,17 +67,17 @@ pub fn choose_path(
     if !client.has_reply_queue() || client.in_multi() && command.cross_core != CrossCore::Exec {
         return Some(path);
     }
-    let is_in_outbox = client.ahead() == host.forwarder().outbox().ahead();
+    let is_in_outbox = client.ahead() == core.forwarder().outbox().ahead();
     if path == Path::Pipeline && is_in_outbox {
         return Some(Path::Outbox);
     }
     if !client.awaits_commands() {
-        return host.order_earlier_commands(client, is_in_outbox).then_some(path);
+        return core.order_earlier_commands(client, is_in_outbox).then_some(path);
     }
     // Messages for one slot take one way, unless its keys are moving.
     let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))
-        if earlier == slot && !host.env().process().any_core_holds_writes()
-            || command.is_script() && host.env().config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
+        if earlier == slot && !core.env.process().any_core_holds_writes()
+            || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
     let may_go = match path {
         _ if command.cross_core == CrossCore::Exec || queued::is_message(command) => false,
         Path::AnyCore => false,
@@ -94,7 +89,7 @@ pub fn choose_path(
 
 #[inline(always)]
 pub(super) fn path_of(
-    host: &impl LocateKeys,
+    core: &Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
@@ -105,15 +100,15 @@ pub(super) fn path_of(
         (CrossCore::Owner | CrossCore::OwnPort, _) => false,
         (CrossCore::Watch, _) | (_, KeySlots::Across) => return Path::AnyCore,
         (CrossCore::Script, KeySlots::In(_)) => {
-            match host.scripting().keys_of(host.env().config(), command, args) {
-                _ if host.env().config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,
+            match core.scripting.keys_of(core.env.config(), command, args) {
+                _ if core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,
                 // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
-                _ if client.in_multi() || host.locator().cluster().is_process_of_replicas() => {
+                _ if client.in_multi() || core.locator().cluster().is_process_of_replicas() => {
                     return Path::AnyCore;
                 }
                 ScriptKeys::Confined if args[2] == b"1" => true,
                 // MIGRATE may have left its keys on two cores.
-                _ if host.env().process().any_core_holds_writes() => return Path::AnyCore,
+                _ if core.env.process().any_core_holds_writes() => return Path::AnyCore,
                 ScriptKeys::Confined => true,
                 // As a message, it would make the next request wait.
                 ScriptKeys::Declared if client.is_pipelining() => return Path::AnyCore,
@@ -134,41 +129,41 @@ pub(super) fn path_of(
 /// Starts a request that has passed the checks: a server command, or one that may use any core. `slot` is that of its
 /// keys if it was routed here.
 pub fn run_request(
-    host: &mut impl RunRequests,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
     slot: Option<Slot>,
 ) -> Next {
-    if standalone::refuses(host.env(), client.origin(), command) {
+    if standalone::refuses(&core.env, client.origin(), command) {
         return Next::RunHere;
     }
-    if is_census(client, command) && !host.env().process().client_moves().begin_census(host.env().bus_now()) {
+    if is_census(client, command) && !core.env.process().client_moves().begin_census(core.env.bus_now()) {
         return Next::TurnAway(Obstacle::Later);
     }
     if let Some(slot) = slot.filter(|_| command.is_script()) {
-        let context = host.exec_context(client);
-        return begin_script(host, command, args, slot, context)
+        let context = core.exec_context(client);
+        return begin_script(core, command, args, slot, context)
             .map_or_else(Next::TurnAway, |()| Next::RunScript);
     }
-    let outcome = if is_cross_core(host, client, command, args) {
-        if client.awaits_commands() || queued::awaits_memory_check(host.env(), client, command) {
+    let outcome = if is_cross_core(core, client, command, args) {
+        if client.awaits_commands() || queued::awaits_memory_check(&core.env, client, command) {
             return Next::TurnAway(Obstacle::Later);
         }
-        if !queued::start(host, client, command, args) {
-            return cross_core::begin(host, client, command, args);
+        if !queued::start(core, client, command, args) {
+            return cross_core::begin(core, client, command, args);
         }
         Ok(())
     } else if command.has_rule(table::AFTER_EARLIER) && client.has_reply_queue() {
         // WAIT must not confirm writes that are still on their way to their cores.
         client.postpone();
         Ok(())
-    } else if let Some(plan) = plan_of(host.env(), command, args).or_else(|| plan_of_ping(host, command)) {
-        run_on_process(host, client, command, args, plan)
+    } else if let Some(plan) = plan_of(&core.env, command, args).or_else(|| plan_of_ping(core, command)) {
+        run_on_process(core, client, command, args, plan)
     } else {
         return Next::RunHere;
     };
-    host.clients_mut().release_ready(client);
+    core.clients.release_ready(client);
     Next::Done(outcome)
 }
 
@@ -183,14 +178,14 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 }
 
 /// Whether a request must be atomic on any cores.
-fn is_cross_core(host: &impl LocateKeys, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
+fn is_cross_core(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
         (_, CrossCore::Exec) => client.transaction().is_some_and(|transaction| {
-            needs_more_than_one_slot(&host.locator(), transaction, client.is_pipelining())
+            needs_more_than_one_slot(&core.locator(), transaction, client.is_pipelining())
         }),
         (_, CrossCore::Script) => true,
-        _ if queued::is_message(command) => queued::has_publisher(host, command, args),
-        (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(host.env(), command),
+        _ if queued::is_message(command) => queued::has_publisher(core, command, args),
+        (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(&core.env, command),
         _ => true,
     }
 }

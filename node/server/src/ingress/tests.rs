@@ -13,7 +13,6 @@ use crate::core::Core;
 use crate::ingress::fan_out::{Plan, plan_of};
 use crate::ingress::request::path_of;
 use crate::ingress::{Path, submit_pipelines, take_replies};
-use crate::mesh::gates::RunPieces;
 use crate::process::listeners::ListenerKind;
 
 /// Two cores on one thread, and a client on the ingress of the first.

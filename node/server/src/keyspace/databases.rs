@@ -7,58 +7,50 @@ use store::{DbIndex, Keyspace, Value};
 
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::{TRY_AGAIN, is_moving};
-use crate::keyspace::{BulkChange, ChangeKeys, Data, HasData, KeyReader, KeyWriter, key_exists};
+use crate::core::Core;
+use crate::keyspace::{BulkChange, Data, KeyReader, KeyWriter, key_exists};
 
 /// Runs `work` with database `db` selected: lookups, notifications and propagated commands are about that one.
 #[inline(always)]
-pub fn in_database<H: HasData, R>(host: &mut H, db: DbIndex, work: impl FnOnce(&mut H) -> R) -> R {
-    let before = host.data_mut().select(db);
-    let result = work(host);
-    host.data_mut().select(before);
+pub fn in_database<R>(core: &mut Core, db: DbIndex, work: impl FnOnce(&mut Core) -> R) -> R {
+    let before = core.data.select(db);
+    let result = work(core);
+    core.data.select(before);
     result
 }
 
 /// Runs `work` with another treatment of expired keys.
-pub fn with_expired_keys<H: HasData, R>(
-    host: &mut H,
-    mode: ExpiredKeys,
-    work: impl FnOnce(&mut H) -> R,
-) -> R {
-    let own = host.data_mut().set_expired_keys(mode);
-    let result = work(host);
-    host.data_mut().set_expired_keys(own);
+pub fn with_expired_keys<R>(core: &mut Core, mode: ExpiredKeys, work: impl FnOnce(&mut Core) -> R) -> R {
+    let own = core.data.set_expired_keys(mode);
+    let result = work(core);
+    core.data.set_expired_keys(own);
     result
 }
 
 /// Prepares the key that MOVE or COPY may write in another database.
-pub fn prepare_other_database(
-    host: &mut impl ChangeKeys,
-    command: CommandRef,
-    args: &Args<'_>,
-    context: ExecContext,
-) {
+pub fn prepare_other_database(core: &mut Core, command: CommandRef, args: &Args<'_>, context: ExecContext) {
     let Some((number, key)) = commands::other_database(&command, args) else { return };
-    let Ok(db) = host.data().settings.database(context.origin, number) else { return };
-    in_database(host, db, |host| {
-        key_exists(host, key);
-        let Data { keys, snapshots, .. } = host.data_mut();
+    let Ok(db) = core.data.settings.database(context.origin, number) else { return };
+    in_database(core, db, |core| {
+        key_exists(core, key);
+        let Data { keys, snapshots, .. } = &mut core.data;
         snapshots.before_change(keys, key_slot(key), key);
     });
 }
 
 /// Makes the change that a command asked for.
-pub fn change_databases(host: &mut impl ChangeKeys, change: DatabaseChange) {
-    let keys = &host.data().keys;
+pub fn change_databases(core: &mut Core, change: DatabaseChange) {
+    let keys = &core.data.keys;
     let selected = keys.selected();
-    let keeps_indexes = selected != 0 && host.data().indexes.names().next().is_some();
+    let keeps_indexes = selected != 0 && core.data.indexes.names().next().is_some();
     match change {
-        DatabaseChange::FlushAll => flush_all(host),
+        DatabaseChange::FlushAll => flush_all(core),
         DatabaseChange::FlushSelected if keys.len() == keys.sum(Keyspace::len) && !keeps_indexes => {
-            flush_all(host)
+            flush_all(core)
         }
         DatabaseChange::FlushSelected => {
-            tell_observers(host, |db| db == selected);
-            let data = host.data_mut();
+            tell_observers(core, |db| db == selected);
+            let data = &mut core.data;
             data.dirty += data.keys.len() as u64;
             if selected == 0 {
                 data.drop_indexes();
@@ -68,16 +60,16 @@ pub fn change_databases(host: &mut impl ChangeKeys, change: DatabaseChange) {
         }
         DatabaseChange::Swap(one, other) if one == other => {}
         DatabaseChange::Swap(one, other) => {
-            tell_observers(host, |db| db == one || db == other);
-            host.key_writer().swap(one, other);
+            tell_observers(core, |db| db == one || db == other);
+            core.key_writer().swap(one, other);
         }
     }
 }
 
 /// Deletes all keys and indexes. Their memory is freed later, in time slices.
-pub fn flush_all(host: &mut impl ChangeKeys) {
-    tell_observers(host, |_| true);
-    let data = host.data_mut();
+pub fn flush_all(core: &mut Core) {
+    tell_observers(core, |_| true);
+    let data = &mut core.data;
     data.dirty += data.keys.sum(Keyspace::len) as u64;
     data.snapshots.before_flush(&data.keys);
     data.drop_indexes();
@@ -86,9 +78,9 @@ pub fn flush_all(host: &mut impl ChangeKeys) {
 }
 
 /// Tells all who depend on keys of some databases that these are about to change.
-fn tell_observers(host: &mut impl ChangeKeys, changes: impl Fn(DbIndex) -> bool) {
-    host.before_bulk_change(BulkChange::Databases);
-    host.key_writer().break_watches(changes);
+fn tell_observers(core: &mut Core, changes: impl Fn(DbIndex) -> bool) {
+    core.before_bulk_change(BulkChange::Databases);
+    core.key_writer().break_watches(changes);
 }
 
 impl KeyWriter<'_> {

@@ -12,7 +12,8 @@ use commands::{Class, free_entry};
 use runtime::log::notice;
 use store::{DbIndex, SlotTable};
 
-use crate::keyspace::{BulkChange, ChangeKeys, Data, KeyReader, KeyWriter, delete_command, in_database};
+use crate::core::Core;
+use crate::keyspace::{BulkChange, Data, KeyReader, KeyWriter, delete_command, in_database};
 use crate::process::session::SessionId;
 
 impl Data {
@@ -26,30 +27,30 @@ impl Data {
 }
 
 /// Whether `key` exists in the selected database. It is deleted if it has expired, as by a command.
-pub fn key_exists(host: &mut impl ChangeKeys, key: &[u8]) -> bool {
-    let KeyWriter { env, data, .. } = host.key_writer();
+pub fn key_exists(core: &mut Core, key: &[u8]) -> bool {
+    let KeyWriter { env, data, .. } = core.key_writer();
     data.snapshots.before_read(&data.keys, None, env.now_ms());
     let exists = data.db(env.now_ms()).exists(key);
     if !data.effects.expired.is_empty() {
-        key_expired(host, key);
+        key_expired(core, key);
     }
     exists
 }
 
 /// Handles the deletion of the expired `key` outside of a command.
-pub(super) fn key_expired(host: &mut impl ChangeKeys, key: &[u8]) {
-    let KeyWriter { env, telemetry, data, .. } = host.key_writer();
+pub(super) fn key_expired(core: &mut Core, key: &[u8]) {
+    let KeyWriter { env, telemetry, data, .. } = core.key_writer();
     let name = delete_command(env.config().keyspace.lazyfree_lazy_expire);
     telemetry.count_expired_keys(1);
     data.effects.reset();
     data.effects.expire(key);
-    host.notify_key_events(None);
-    host.propagate_deletion(&[name, key]);
+    core.notify_key_events(None);
+    core.propagate_deletion(&[name, key]);
 }
 
 /// Evicts `key` from the selected database.
-pub fn evict_key(host: &mut impl ChangeKeys, slot: Slot, key: &[u8]) {
-    let KeyWriter { env, telemetry, data, .. } = host.key_writer();
+pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
+    let KeyWriter { env, telemetry, data, .. } = core.key_writer();
     if !data.remove(slot, key) {
         return;
     }
@@ -58,13 +59,13 @@ pub fn evict_key(host: &mut impl ChangeKeys, slot: Slot, key: &[u8]) {
     data.effects.reset();
     data.effects.modified(key);
     data.effects.notify(key, Class::Evicted, "evicted");
-    host.notify_key_events(None);
-    host.propagate_deletion(&[name, key]);
+    core.notify_key_events(None);
+    core.propagate_deletion(&[name, key]);
 }
 
 /// Deletes the keys of the selected database that the MIGRATE command of `session` has moved to another node.
-pub fn delete_migrated(host: &mut impl ChangeKeys, session: SessionId, slot: Slot, keys: &[Bytes]) {
-    let data = host.data_mut();
+pub fn delete_migrated(core: &mut Core, session: SessionId, slot: Slot, keys: &[Bytes]) {
+    let data = &mut core.data;
     data.effects.reset();
     let mut words = vec![&b"DEL"[..]];
     for key in keys {
@@ -76,18 +77,18 @@ pub fn delete_migrated(host: &mut impl ChangeKeys, session: SessionId, slot: Slo
         }
     }
     data.dirty += data.effects.dirty;
-    host.notify_key_events(Some(session));
+    core.notify_key_events(Some(session));
     if words.len() > 1 {
-        host.propagate_deletion(&words);
+        core.propagate_deletion(&words);
     }
 }
 
 /// Removes the keys of `slots` and returns them, because another node serves these slots from now on. Watched keys
 /// count as changed even if they do not exist: they may be created on the other node, where this core does not see
 /// it.
-pub fn remove_slots(host: &mut impl ChangeKeys, slots: &SlotSet) -> Vec<(DbIndex, Slot, SlotTable)> {
-    host.before_bulk_change(BulkChange::Slots(slots));
-    let KeyWriter { data, watch, .. } = host.key_writer();
+pub fn remove_slots(core: &mut Core, slots: &SlotSet) -> Vec<(DbIndex, Slot, SlotTable)> {
+    core.before_bulk_change(BulkChange::Slots(slots));
+    let KeyWriter { data, watch, .. } = core.key_writer();
     watch.written_if(|watched| slots.contains(watched.slot));
     slots.iter().for_each(|slot| data.before_slot_change(slot));
     let mut taken = Vec::new();
@@ -102,22 +103,22 @@ pub fn remove_slots(host: &mut impl ChangeKeys, slots: &SlotSet) -> Vec<(DbIndex
 }
 
 /// Deletes the keys of `slots`, which another node serves.
-pub fn delete_slots(host: &mut impl ChangeKeys, slots: &SlotSet) {
-    let name = delete_command(host.key_reader().env.config().keyspace.lazyfree_lazy_server_del);
-    for (db, _, table) in remove_slots(host, slots) {
-        if host.data().is_recording() {
-            in_database(host, db, |host| {
-                table.iter().for_each(|entry| host.propagate_deletion(&[name, entry.key()]))
+pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
+    let name = delete_command(core.key_reader().env.config().keyspace.lazyfree_lazy_server_del);
+    for (db, _, table) in remove_slots(core, slots) {
+        if core.data.is_recording() {
+            in_database(core, db, |core| {
+                table.iter().for_each(|entry| core.propagate_deletion(&[name, entry.key()]))
             });
         }
-        host.data_mut().garbage.push_slot(table);
+        core.data.garbage.push_slot(table);
     }
 }
 
 /// After a failover at `since`: deletes the keys of slots that the old master was importing and that never became its
 /// own. The slots that this node is `importing` stay. Returns whether the owner of every slot with keys is now certain.
-pub fn delete_unowned_keys(host: &mut impl ChangeKeys, since: u64, importing: &SlotSet) -> bool {
-    let KeyReader { cluster, data, .. } = host.key_reader();
+pub fn delete_unowned_keys(core: &mut Core, since: u64, importing: &SlotSet) -> bool {
+    let KeyReader { cluster, data, .. } = core.key_reader();
     let with_keys = data.keys.all_slots_with_keys().filter(|slot| !importing.contains(*slot)).collect();
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {
@@ -125,6 +126,6 @@ pub fn delete_unowned_keys(host: &mut impl ChangeKeys, since: u64, importing: &S
         let count = unowned.confirmed.len();
         notice!("Deleting the keys of {count} slots that the old primary was importing when it failed.");
     }
-    delete_slots(host, &unowned.confirmed.into_iter().collect());
+    delete_slots(core, &unowned.confirmed.into_iter().collect());
     !unowned.has_unconfirmed
 }

@@ -11,8 +11,9 @@ use runtime::{clock, executor};
 use store::types::Hash;
 use store::{DbIndex, ExpireSlice, Expired, Keyspace};
 
+use crate::core::Core;
 use crate::keyspace::deletion::key_expired;
-use crate::keyspace::{ChangeKeys, Data, HasData, KeyReader, KeyWriter, in_database};
+use crate::keyspace::{Data, KeyReader, KeyWriter, in_database};
 use crate::scheduler::{INTERVAL, SLICE};
 
 /// Share of the interval that active expiry may take at `active-expire-effort` 1. Each further level adds 2%.
@@ -30,47 +31,38 @@ const FIELDS: usize = 256;
 /// Keys, or parts of large collections, to free between two looks at the clock (`LazyFreeQueue::free_some`).
 const FREE_STEP: usize = 8;
 
-/// What active expiry asks of higher subjects.
-pub trait ExpiryHost: ChangeKeys {
-    /// Whether no key may change now, for example because data is being loaded or a script is suspended.
-    fn is_keyspace_frozen(&self) -> bool;
-
-    /// Whether MIGRATE is encoding `key`, so that its value must not change.
-    fn is_key_in_transit(&self, key: &[u8]) -> bool;
-}
-
 /// Deletes expired keys, as long as there are many and the time share allows. The cron began at `cron_start`.
-pub async fn expire(host: &Rc<RefCell<impl ExpiryHost>>, cron_start: Instant) {
+pub async fn expire(core: &Rc<RefCell<Core>>, cron_start: Instant) {
     let mut spent = Duration::ZERO;
     // One database with many expired keys must not keep the others waiting.
-    host.borrow_mut().data_mut().swept_db += 1;
+    core.borrow_mut().data.swept_db += 1;
     loop {
-        let budget = expire_some(&mut *host.borrow_mut(), &mut spent);
+        let budget = expire_some(&mut core.borrow_mut(), &mut spent);
         let Some(budget) = budget else { break };
         if cron_start.elapsed() > budget {
-            host.borrow_mut().key_writer().telemetry.count_expire_time_cap();
+            core.borrow_mut().key_writer().telemetry.count_expire_time_cap();
             break;
         }
         executor::yield_now().await;
     }
-    let mut host = host.borrow_mut();
-    let KeyWriter { env, telemetry, .. } = host.key_writer();
+    let mut core = core.borrow_mut();
+    let KeyWriter { env, telemetry, .. } = core.key_writer();
     telemetry.note_latency(env, "expire-cycle", spent);
 }
 
 /// Frees all removed entries.
-pub async fn free(host: &Rc<RefCell<impl HasData>>) {
-    while !host.borrow_mut().data_mut().free_slice(SLICE) {
+pub async fn free(core: &Rc<RefCell<Core>>) {
+    while !core.borrow_mut().data.free_slice(SLICE) {
         executor::yield_now().await;
     }
 }
 
 /// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
 /// worthwhile.
-pub(super) fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> Option<Duration> {
-    let KeyReader { env, cluster, data } = host.key_reader();
+pub(super) fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
+    let KeyReader { env, cluster, data } = core.key_reader();
     // A replica leaves deleting expired keys to its master.
-    if host.is_keyspace_frozen()
+    if core.is_keyspace_frozen()
         || !data.active_expire
         || !data.deletes_expired_keys()
         || !data.keys.any(Keyspace::may_expire)
@@ -86,48 +78,48 @@ pub(super) fn expire_some(host: &mut impl ExpiryHost, spent: &mut Duration) -> O
     let (mut checked, mut expired, mut stays) = (0, 0, false);
     while left > 0
         && start.elapsed() < if expired == 0 && checked > 0 { in_vain } else { SLICE }
-        && let Some(db) = host.data().next_to_sweep()
+        && let Some(db) = core.data.next_to_sweep()
     {
-        let step = in_database(host, db, expire_selected);
+        let step = in_database(core, db, expire_selected);
         (checked, expired) = (checked + step.checked, expired + step.expired);
         stays = is_worthwhile(step.checked, step.expired);
-        host.data_mut().swept_db = usize::from(db) + usize::from(!stays);
+        core.data.swept_db = usize::from(db) + usize::from(!stays);
         // A few keys are not looked at over and over.
-        left = left.saturating_sub(step.checked.min(host.data().keys.of(db).map_or(0, Keyspace::len)).max(1));
+        left = left.saturating_sub(step.checked.min(core.data.keys.of(db).map_or(0, Keyspace::len)).max(1));
     }
     *spent += start.elapsed();
     (stays || is_worthwhile(checked, expired)).then_some(INTERVAL * share / 100)
 }
 
 /// Runs one step of active expiry in the selected database.
-fn expire_selected(host: &mut impl ExpiryHost) -> ExpireSlice {
+fn expire_selected(core: &mut Core) -> ExpireSlice {
     let now_ms = clock::unix_ms();
-    let is_lazy = host.key_reader().env.config().keyspace.lazyfree_lazy_expire;
+    let is_lazy = core.key_reader().env.config().keyspace.lazyfree_lazy_expire;
     let mut found = Vec::new();
     let mut step =
-        host.data_mut().keys.expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
+        core.data.keys.expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
     for (slot, overdue) in found {
         match overdue {
             Expired::Key(entry) => {
-                let Data { keys, snapshots, .. } = host.data_mut();
+                let Data { keys, snapshots, .. } = &mut core.data;
                 snapshots.removed(keys, slot, entry.view());
-                key_expired(host, entry.key());
-                host.key_writer().telemetry.count_actively_expired(1, 0);
+                key_expired(core, entry.key());
+                core.key_writer().telemetry.count_actively_expired(1, 0);
                 // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
                 if is_lazy {
-                    host.data_mut().garbage.push(entry);
+                    core.data.garbage.push(entry);
                 }
             }
-            Expired::Fields(key) if host.is_key_in_transit(&key) => step.expired -= 1,
-            Expired::Fields(key) => expire_fields(host, slot, &key, now_ms),
+            Expired::Fields(key) if core.is_key_in_transit(&key) => step.expired -= 1,
+            Expired::Fields(key) => expire_fields(core, slot, &key, now_ms),
         }
     }
     step
 }
 
 /// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
-fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64) {
-    let KeyWriter { telemetry, data, .. } = host.key_writer();
+fn expire_fields(core: &mut Core, slot: Slot, key: &[u8], now_ms: u64) {
+    let KeyWriter { telemetry, data, .. } = core.key_writer();
     data.snapshots.before_read(&data.keys, Some(slot), now_ms);
     let mut entry = data.keys.get_mut(slot, key);
     let Some(hash) = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>()) else { return };
@@ -148,9 +140,9 @@ fn expire_fields(host: &mut impl ExpiryHost, slot: Slot, key: &[u8], now_ms: u64
     if empty {
         data.effects.notify(key, Class::Generic, "del");
     }
-    host.notify_key_events(None);
+    core.notify_key_events(None);
     let words: Vec<&[u8]> = [b"HDEL", key].into_iter().chain(fields.iter().map(|field| &field[..])).collect();
-    host.propagate_deletion(&words);
+    core.propagate_deletion(&words);
 }
 
 impl Data {

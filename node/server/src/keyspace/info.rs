@@ -32,7 +32,7 @@ view! {
         data: &'a Data,
         watch: &'a Watch,
     }
-    pub trait HasKeyspaceInfo { fn keyspace_info(&self); }
+    pub fn keyspace_info(&self);
 }
 
 impl KeyspaceInfo<'_> {

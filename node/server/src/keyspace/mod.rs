@@ -34,6 +34,7 @@ pub use route::presence_of;
 use watch::Watch;
 pub use watch::{end_watches, watch_key};
 
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::telemetry::Telemetry;
@@ -45,7 +46,7 @@ view! {
         cluster: &'a Cluster,
         data: &'a Data,
     }
-    pub trait HasKeyReader { fn key_reader(&self); }
+    pub fn key_reader(&self);
 }
 
 view! {
@@ -56,32 +57,18 @@ view! {
         data: &'a mut Data,
         watch: &'a mut Watch,
     }
-    pub trait HasKeyWriter { fn key_writer(&mut self); }
+    pub fn key_writer(&mut self);
 }
 
-part!(pub trait HasData { fn data / data_mut -> Data });
-part!(pub trait HasWatch { fn watch / watch_mut -> Watch });
-
-/// Passes changes of keys on to whatever observes them: WATCH, blocked clients, keyspace notifications, client-side
-/// caching and slot migrations.
-///
-/// Commands, expiry and eviction all record their changes in `commands::Effects`. They record single keys only while
-/// something observes them. Otherwise all this costs one branch.
-pub trait KeyEvents: HasData + HasWatch + HasKeyReader + HasKeyWriter {
+impl Core {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.
     #[inline(always)]
-    fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        let effects = self.data().effects();
+    pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
+        let effects = self.data.effects();
         if !effects.touched.is_empty() || !effects.expired.is_empty() {
             self.pass_on_key_events(actor);
         }
     }
-
-    /// The work of [`KeyEvents::notify_key_events`] when there are changes.
-    fn pass_on_key_events(&mut self, actor: Option<SessionId>);
-
-    /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
-    fn update_event_recording(&mut self);
 }
 
 /// A change of many keys at once, for which no events of single keys are recorded.
@@ -90,15 +77,6 @@ pub enum BulkChange<'a> {
     Databases,
     /// These slots leave the core.
     Slots(&'a SlotSet),
-}
-
-/// What it takes to change keys outside a data command.
-pub trait ChangeKeys: KeyEvents {
-    /// Tells the observers of keys about a change before it is made.
-    fn before_bulk_change(&mut self, change: BulkChange<'_>);
-
-    /// Sends the command that repeats a deletion to the replicas and the append-only file.
-    fn propagate_deletion(&mut self, words: &[&[u8]]);
 }
 
 /// The command that propagates the deletion of a key, depending on one of the `lazyfree-lazy-*` directives.

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use store::{Databases, DbIndex, EntryRef};
 
 use crate::cluster_node::route::migrates_to_sibling;
-use crate::keyspace::{KeyEvents, KeyReader, KeyWriter};
+use crate::core::Core;
+use crate::keyspace::{KeyReader, KeyWriter};
 use crate::process::session::SessionId;
 
 /// The watched keys, and the clients that watch them.
@@ -154,25 +155,25 @@ impl Watch {
 }
 
 /// Adds `key` to the keys that `session` watches.
-pub fn watch_key(host: &mut impl KeyEvents, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
-    let KeyWriter { env, data, watch, .. } = host.key_writer();
+pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
+    let KeyWriter { env, data, watch, .. } = core.key_writer();
     let was_expired = is_over(data.keys.get_in(db, slot, key), env.now_ms());
     watch.add(session, WatchedKey { key: Bytes::copy_from_slice(key), db, slot, was_expired });
-    host.update_event_recording();
+    core.update_event_recording();
 }
 
 /// Ends the watches of `session` on this core. Returns whether one of the keys has changed. A key that has expired
 /// since it was watched has changed, even if it is not deleted yet. So has one that is missing in a slot of the ingress
 /// which MIGRATE is moving, because it may have been written on the other core.
-pub fn end_watches(host: &mut impl KeyEvents, session: SessionId) -> bool {
-    let (KeyReader { env, cluster, data }, watch) = (host.key_reader(), host.watch());
+pub fn end_watches(core: &mut Core, session: SessionId) -> bool {
+    let (KeyReader { env, cluster, data }, watch) = (core.key_reader(), &core.watch);
     let has_changed = |watched: &WatchedKey| match watched.entry_in(&data.keys) {
         None => env.process().has_ingress() && migrates_to_sibling(cluster, watched.slot),
         entry => !watched.was_expired && is_over(entry, env.now_ms()),
     };
     let changed = watch.is_dirty(session) || watch.keys_of(session).any(has_changed);
-    host.watch_mut().forget(session);
-    host.update_event_recording();
+    core.watch.forget(session);
+    core.update_event_recording();
     changed
 }
 

@@ -5,7 +5,7 @@
 //! effect: all cores find any two requests in the same order.
 //!
 //! - **All or nothing.** A gate shows which slots its core has and what it [`Admits`]. That is a promise. Before a core does
-//!   anything that could break it, it calls [`RunPieces::close_gate`].
+//!   anything that could break it, it calls [`Core::close_gate`].
 //! - **Strictly serializable.** A core runs the pieces that were queued before a request was sent, ahead of that request:
 //!   all of them once it has received from its clients, and before a message those that its sender has seen.
 //! - A coordinator holds the gate of each core that it holds, and so comes after that core's pieces.
@@ -22,7 +22,7 @@ use replication::Ticket;
 use runtime::allocator;
 use smallvec::SmallVec;
 
-use crate::mesh::HasMesh;
+use crate::core::Core;
 use crate::process::session::SessionId;
 
 /// The pieces that a core accepts. Each level includes those before it.
@@ -351,29 +351,19 @@ impl Gates {
     }
 }
 
-/// What a core does for its gate.
-pub trait RunPieces: HasMesh {
-    /// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
-    fn run_pieces(&mut self, count: u64);
-
-    /// Makes the gate show what this core can promise now. Returns whether that is a change.
-    fn update_gate(&mut self) -> bool;
-
-    /// Whether this core could promise any transaction on `slot`.
-    fn admits_writes_in(&self, slot: Slot) -> bool;
-
+impl Core {
     /// Runs all pieces that are queued now.
     #[inline]
-    fn run_queued_pieces(&mut self) {
-        if self.mesh().gates().has_pieces() {
-            self.run_pieces(self.mesh().gates().queued());
+    pub fn run_queued_pieces(&mut self) {
+        if self.mesh.gates().has_pieces() {
+            self.run_pieces(self.mesh.gates().queued());
         }
     }
 
     /// Keeps the promise of the gate, and makes no new one in this iteration. No command may be half done.
     #[inline]
-    fn close_gate(&mut self) {
-        let gates = self.mesh_mut().gates_mut();
+    pub fn close_gate(&mut self) {
+        let gates = self.mesh.gates_mut();
         gates.is_closed = true;
         if gates.show(Promise::default(), Default::default) {
             self.run_queued_pieces();

@@ -113,8 +113,6 @@ pub struct Mesh {
     buffer_bytes: usize,
 }
 
-part!(pub trait HasMesh { fn mesh / mesh_mut -> Mesh });
-
 /// Creates the connected meshes of all cores, in the order of their numbers.
 pub fn connect_cores(cores: usize) -> Vec<Mesh> {
     let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();

@@ -24,10 +24,8 @@ mod table;
 use cluster::Cluster;
 pub use collect::answer_sibling;
 
-use crate::admin::info::ReadInfo;
 use crate::keyspace::Data;
-use crate::mesh::{HasMesh, Mesh};
-use crate::metrics::questions::Questions;
+use crate::mesh::Mesh;
 use crate::process::env::Env;
 use crate::scripts::Scripting;
 use crate::storage::LoadState;
@@ -44,17 +42,5 @@ view! {
         scripting: &'a Scripting,
         loading: &'a LoadState,
     }
-    pub trait HasObserver { fn observer(&self); }
+    pub fn observer(&self);
 }
-
-part!(pub trait HasQuestions { fn questions / questions_mut -> Questions });
-
-/// What it takes to answer a question about this core.
-pub trait ReadMetrics: ReadInfo + HasObserver {}
-
-impl<H: ReadInfo + HasObserver> ReadMetrics for H {}
-
-/// What it takes to ask all cores.
-pub trait AskCores: ReadMetrics + HasMesh + HasQuestions + 'static {}
-
-impl<H: ReadMetrics + HasMesh + HasQuestions + 'static> AskCores for H {}

@@ -8,10 +8,11 @@ use std::rc::Rc;
 use runtime::executor;
 
 use crate::admin::info::health::HealthInfo;
+use crate::core::Core;
+use crate::metrics::Observer;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
 use crate::metrics::questions::{Answer, Health, Question};
-use crate::metrics::{AskCores, Observer};
 use crate::process::supervisor;
 
 /// Something that keeps a core from serving.
@@ -48,7 +49,7 @@ impl Observer<'_> {
 }
 
 /// Answers `request` if it is a probe. Every probe fails while a core does not answer.
-pub(super) async fn respond(host: &RefCell<impl AskCores>, request: &Request) -> Option<Response> {
+pub(super) async fn respond(core: &RefCell<Core>, request: &Request) -> Option<Response> {
     let checks: &[Check] = match request.path.as_str() {
         "/livez" => &[],
         "/startupz" => &[LOADING],
@@ -66,7 +67,7 @@ pub(super) async fn respond(host: &RefCell<impl AskCores>, request: &Request) ->
         Some(format!("core {index} {text}\n"))
     };
     let faults: String =
-        ask(host, Question::Health).await.into_iter().enumerate().filter_map(fault).collect();
+        ask(core, Question::Health).await.into_iter().enumerate().filter_map(fault).collect();
     Some(match faults.is_empty() {
         true => Response::page("text/plain; charset=utf-8", "ok\n"),
         false => Response { body: faults.into_bytes(), ..Response::refusal("503 Service Unavailable") },
@@ -74,10 +75,10 @@ pub(super) async fn respond(host: &RefCell<impl AskCores>, request: &Request) ->
 }
 
 /// Tells systemd that the process is alive as long as all cores answer, if its service has a watchdog.
-pub async fn feed_watchdog(host: Rc<RefCell<impl AskCores>>) {
+pub async fn feed_watchdog(core: Rc<RefCell<Core>>) {
     let Some(interval) = supervisor::watchdog_interval() else { return };
     loop {
-        if ask(&host, Question::Health).await.iter().all(Option::is_some) {
+        if ask(&core, Question::Health).await.iter().all(Option::is_some) {
             supervisor::notify("WATCHDOG=1\n");
         }
         executor::sleep(interval).await;

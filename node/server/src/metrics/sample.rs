@@ -4,8 +4,8 @@ use cluster::Cluster;
 
 use crate::admin::info::health::HealthInfo;
 use crate::admin::info::{self, Section};
+use crate::core::Core;
 use crate::keyspace::info::KeyspaceInfo;
-use crate::metrics::ReadMetrics;
 use crate::metrics::table::{METRICS, Read, Scope};
 use crate::process::env::Env;
 use crate::replication::info::ReplicationInfo;
@@ -38,17 +38,17 @@ fn sections(scope: Scope) -> &'static [Section] {
 }
 
 /// The samples of all metrics with this scope. The others are left empty.
-pub(super) fn report(host: &impl ReadMetrics, scope: Scope) -> Report {
-    let info = info::fields(host, sections(scope));
+pub(super) fn report(core: &Core, scope: Scope) -> Report {
+    let info = info::fields(core, sections(scope));
     let sources = Sources {
-        env: host.env(),
-        cluster: host.observer().cluster,
-        health: host.health_info(),
-        tls: host.tls_info(),
-        telemetry: host.telemetry_info(),
-        keyspace: host.keyspace_info(),
-        storage: host.storage_info(),
-        replication: host.replication_info(),
+        env: &core.env,
+        cluster: core.observer().cluster,
+        health: core.health_info(),
+        tls: core.tls_info(),
+        telemetry: core.telemetry_info(),
+        keyspace: core.keyspace_info(),
+        storage: core.storage_info(),
+        replication: core.replication_info(),
     };
     let read = |read: &Read| match read {
         Read::Info(name) => info.iter().filter_map(|fields| fields.number(name)).map(Sample::plain).collect(),

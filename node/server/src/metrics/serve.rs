@@ -12,13 +12,14 @@ use runtime::executor;
 use runtime::executor::{Listener, Stream};
 use runtime::log::warning;
 
-use crate::client::permissions::{Authorize, HasAuthorizer, update_users};
+use crate::client::permissions::update_users;
+use crate::core::Core;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{HEAD_MAX, Request, Response};
 use crate::metrics::questions::{Answer, Question, SlotMetric};
 use crate::metrics::sample::report;
 use crate::metrics::table::Scope;
-use crate::metrics::{AskCores, dashboard, exposition, hot_keys, http, probes};
+use crate::metrics::{dashboard, exposition, hot_keys, http, probes};
 use crate::telemetry::sample::Report;
 
 /// Maximum number of simultaneous connections. Further ones are closed.
@@ -47,26 +48,22 @@ const CONTENT_SECURITY_POLICY: &str = "Content-Security-Policy: default-src 'non
                       'unsafe-inline'; connect-src 'self'; img-src data:; base-uri 'none'; frame-ancestors 'none'\r\n";
 
 /// Serves requests on `listeners`.
-pub fn open(host: &Rc<RefCell<impl AskCores + Authorize>>, listeners: Vec<OwnedFd>) {
+pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
     let connections = Rc::new(Cell::new(0));
     for listener in listeners {
-        executor::spawn_local(accept(host.clone(), Listener::new(listener), connections.clone()));
+        executor::spawn_local(accept(core.clone(), Listener::new(listener), connections.clone()));
     }
 }
 
-async fn accept(
-    host: Rc<RefCell<impl AskCores + Authorize>>,
-    listener: Listener,
-    connections: Rc<Cell<u32>>,
-) {
+async fn accept(core: Rc<RefCell<Core>>, listener: Listener, connections: Rc<Cell<u32>>) {
     loop {
         match listener.accept().await {
             Ok(_) if connections.get() >= CONNECTIONS_MAX => {}
             Ok(mut stream) => {
                 connections.set(connections.get() + 1);
-                let (host, connections) = (host.clone(), connections.clone());
+                let (core, connections) = (core.clone(), connections.clone());
                 executor::spawn_local(async move {
-                    serve(&host, &mut stream).await;
+                    serve(&core, &mut stream).await;
                     connections.set(connections.get() - 1);
                 });
             }
@@ -79,12 +76,12 @@ async fn accept(
 }
 
 /// Answers one request.
-async fn serve(host: &RefCell<impl AskCores + Authorize>, stream: &mut Stream) {
+async fn serve(core: &RefCell<Core>, stream: &mut Stream) {
     let late = Err(Response::refusal("408 Request Timeout"));
     let (response, head_only) =
         match executor::with_timeout(REQUEST_TIMEOUT, read_head(stream)).await.unwrap_or(late) {
             Ok(None) => return,
-            Ok(Some(request)) => (respond(host, stream, &request).await, request.head_only),
+            Ok(Some(request)) => (respond(core, stream, &request).await, request.head_only),
             Err(response) => (response, false),
         };
     let bytes = response.encode(head_only);
@@ -113,29 +110,29 @@ async fn read_rest(stream: &mut Stream) {
     while let Ok(1..) = stream.read(&mut buffer).await {}
 }
 
-async fn respond(host: &RefCell<impl AskCores + Authorize>, stream: &Stream, request: &Request) -> Response {
-    if let Some(response) = probes::respond(host, request).await {
+async fn respond(core: &RefCell<Core>, stream: &Stream, request: &Request) -> Response {
+    if let Some(response) = probes::respond(core, request).await {
         return response;
     }
-    if let Err(refusal) = check_permission(&mut *host.borrow_mut(), stream, request) {
+    if let Err(refusal) = check_permission(&mut core.borrow_mut(), stream, request) {
         return refusal;
     }
     match request.path.as_str() {
         "/" => Response::page("text/html; charset=utf-8", dashboard::PAGE).with(CONTENT_SECURITY_POLICY),
         "/metrics" => {
-            let (process, cores) = reports(host).await;
+            let (process, cores) = reports(core).await;
             Response::page(exposition::MEDIA_TYPE, exposition::write(&process, &cores))
         }
         "/api/state" => {
-            let (process, cores) = reports(host).await;
-            let host = host.borrow();
-            Response::page(JSON, dashboard::state(&host.observer(), &host.health_info(), &process, &cores))
+            let (process, cores) = reports(core).await;
+            let core = core.borrow();
+            Response::page(JSON, dashboard::state(&core.observer(), &core.health_info(), &process, &cores))
         }
         "/api/slots" => {
             let Some(metric) = request.query.strip_prefix("by=").and_then(SlotMetric::named) else {
                 return Response::refusal("400 Bad Request");
             };
-            let cores = ask(host, Question::Slots(metric)).await;
+            let cores = ask(core, Question::Slots(metric)).await;
             let runs = cores.into_iter().map(|answer| match answer {
                 Some(Answer::Slots(runs)) => runs,
                 _ => Vec::new(),
@@ -143,7 +140,7 @@ async fn respond(host: &RefCell<impl AskCores + Authorize>, stream: &Stream, req
             Response::page(JSON, dashboard::slots(runs))
         }
         HOT_KEYS => {
-            let cores = ask(host, Question::HotKeys).await;
+            let cores = ask(core, Question::HotKeys).await;
             let reports = cores.into_iter().map(|answer| match answer {
                 Some(Answer::HotKeys(report)) => report,
                 _ => None,
@@ -155,9 +152,9 @@ async fn respond(host: &RefCell<impl AskCores + Authorize>, stream: &Stream, req
 }
 
 /// The samples of the process, and of each core that answered.
-async fn reports(host: &RefCell<impl AskCores>) -> (Report, Vec<Option<Report>>) {
-    let cores = ask(host, Question::Samples).await;
-    let process = report(&*host.borrow(), Scope::Process);
+async fn reports(core: &RefCell<Core>) -> (Report, Vec<Option<Report>>) {
+    let cores = ask(core, Question::Samples).await;
+    let process = report(&core.borrow(), Scope::Process);
     let cores = cores.into_iter().map(|answer| match answer {
         Some(Answer::Samples(report)) => Some(report),
         _ => None,
@@ -167,22 +164,22 @@ async fn reports(host: &RefCell<impl AskCores>) -> (Report, Vec<Option<Report>>)
 
 /// Checks whether the request is permitted. The user needs permission for INFO, or for HOTKEYS GET where key names are
 /// reported. While the default user has no password, `protected-mode` refuses remote connections.
-fn check_permission(host: &mut impl Authorize, stream: &Stream, request: &Request) -> Result<(), Response> {
-    update_users(host);
-    let open = !host.authorizer().access().users().requires_auth();
-    if open && host.env().config().network.protected_mode && stream.is_remote() {
+fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Result<(), Response> {
+    update_users(core);
+    let open = !core.authorizer().access().users().requires_auth();
+    if open && core.env.config().network.protected_mode && stream.is_remote() {
         return Err(Response::refusal("403 Forbidden"));
     }
-    let default = host.authorizer().access().users().default_user().clone();
+    let default = core.authorizer().access().users().default_user().clone();
     let user = match &request.login {
         None if open => default,
         None => return Err(unauthorized()),
         Some((name, password)) => {
             let name = if name.is_empty() { acl::DEFAULT } else { name };
-            match host.authorizer().access().users().authenticate(name, password) {
+            match core.authorizer().access().users().authenticate(name, password) {
                 Some(user) => user.clone(),
                 None => {
-                    log_failed_login(host, name, stream);
+                    log_failed_login(core, name, stream);
                     return Err(unauthorized());
                 }
             }
@@ -193,7 +190,7 @@ fn check_permission(host: &mut impl Authorize, stream: &Stream, request: &Reques
     // Clients cannot present a certificate on this port. If the server requires certificates, key names are reported
     // only to users with a password.
     let unproven =
-        request.path == HOT_KEYS && host.env().config().requires_certificate() && user.needs_no_password();
+        request.path == HOT_KEYS && core.env.config().requires_certificate() && user.needs_no_password();
     let may = !unproven
         && CommandRef::resolve_trusted(&args).is_ok_and(|command| user.check(&command, &args).is_ok());
     if may { Ok(()) } else { Err(Response::refusal("403 Forbidden")) }
@@ -204,8 +201,8 @@ fn unauthorized() -> Response {
         .with("WWW-Authenticate: Basic realm=\"ringmaster\", charset=\"UTF-8\"\r\n")
 }
 
-fn log_failed_login(host: &mut impl HasAuthorizer, name: &[u8], stream: &Stream) {
-    host.authorizer().log_denial(Event {
+fn log_failed_login(core: &mut Core, name: &[u8], stream: &Stream) {
+    core.authorizer().log_denial(Event {
         reason: Reason::Auth,
         context: Context::TopLevel,
         object: b"metrics-port".to_vec(),

@@ -11,7 +11,7 @@
 use base::{NodeId, Slot};
 use cluster::SlotSet;
 
-use crate::client::pause::Resume;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::migration::Migration;
@@ -53,15 +53,12 @@ view! {
         mesh: &'a mut Mesh,
         migration: &'a mut Migration,
     }
-    pub trait HasBarrierSender { fn barrier_sender(&mut self); }
+    pub fn barrier_sender(&mut self);
 }
 
-/// What it takes to hold commands behind a barrier, and to resume them.
-pub trait BarrierHost: HasBarrierSender + Resume {}
-
 /// `slots` moved from one sibling to another, or between this core and a sibling.
-pub fn slots_moved(host: &mut impl HasBarrierSender, from: NodeId, to: NodeId, slots: &[Slot]) {
-    let BarrierSender { env, mesh, migration } = host.barrier_sender();
+pub fn slots_moved(core: &mut Core, from: NodeId, to: NodeId, slots: &[Slot]) {
+    let BarrierSender { env, mesh, migration } = core.barrier_sender();
     let (Some(from), Some(to)) = (mesh.core_of(from), mesh.core_of(to)) else { return };
     // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
     if !env.process().has_ingress() || from == env.index() {
@@ -72,19 +69,19 @@ pub fn slots_moved(host: &mut impl HasBarrierSender, from: NodeId, to: NodeId, s
 }
 
 /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
-pub fn forward_barrier(host: &mut impl BarrierHost, origin: u16, id: u64, to: u16) {
-    let BarrierSender { env, mesh, .. } = host.barrier_sender();
+pub fn forward_barrier(core: &mut Core, origin: u16, id: u64, to: u16) {
+    let BarrierSender { env, mesh, .. } = core.barrier_sender();
     if to != env.index() {
         mesh.send_in_order(to, || Message::MoveBarrier { origin, id, to });
     } else if origin != env.index() {
         mesh.send(origin, || Message::MoveBarrierReturned(id));
     } else {
-        barrier_returned(host, id);
+        barrier_returned(core, id);
     }
 }
 
 /// All earlier commands have arrived: resumes the held ones.
-pub fn barrier_returned(host: &mut impl BarrierHost, id: u64) {
-    host.barrier_sender().migration.barrier.end(id);
-    host.resume_paused();
+pub fn barrier_returned(core: &mut Core, id: u64) {
+    core.barrier_sender().migration.barrier.end(id);
+    core.resume_paused();
 }

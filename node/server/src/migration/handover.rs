@@ -17,20 +17,18 @@ use commands::Error;
 use runtime::allocator;
 use store::{DbIndex, SlotTable};
 
-use crate::blocking::{self, Blocked, Unblock};
-use crate::cluster_node::ClusterEvents;
-use crate::cluster_node::nodes_file::HasNodesWriter;
-use crate::coordinator::{Coordinate, HasCoordinator};
-use crate::keyspace::{self, ChangeKeys, Data};
+use crate::blocking::{self, Blocked};
+use crate::core::Core;
+use crate::keyspace::{self, Data};
+use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::mesh::{HasMesh, Mesh};
 use crate::migration::Migration;
-use crate::migration::atomic::{ExportHost, MANUAL_MIGRATION, begin_export, check_not_replaced};
+use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::propagation::{Propagate, Propagation};
+use crate::propagation::Propagation;
 use crate::storage::LoadState;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
@@ -77,7 +75,7 @@ view! {
         propagation: &'a Propagation,
         migration: &'a mut Migration,
     }
-    pub trait HasSlotGiver { fn slot_giver(&mut self); }
+    pub fn slot_giver(&mut self);
 }
 
 view! {
@@ -91,24 +89,7 @@ view! {
         loading: &'a LoadState,
         migration: &'a mut Migration,
     }
-    pub trait HasSlotTaker { fn slot_taker(&mut self); }
-}
-
-/// What it takes to give the tables of slots to a sibling, with the clients that are blocked on their keys.
-pub trait GiveSlots: HasSlotGiver + ChangeKeys + Propagate + Unblock + ClusterEvents {
-    /// Whether the process is shutting down. No move begins then: its keys would be in neither core's final snapshot.
-    fn shutdown_forbids_moves(&self) -> bool;
-}
-
-/// What it takes to give and take slots, and to copy them where their tables cannot move.
-pub trait HandoverHost:
-    GiveSlots + ExportHost + HasSlotTaker + HasMesh + HasNodesWriter + HasCoordinator
-{
-    /// If the blocked command of `session`, which came with a slot, is a large RESTORE: has its payload decoded.
-    fn offload_moved_restore(&self, session: SessionId);
-
-    /// Brings the keys of `slots` into the memory near this core, if the sibling `from` is far from it.
-    fn fetch_memory(&mut self, from: u16, slots: Vec<Slot>);
+    pub fn slot_taker(&mut self);
 }
 
 /// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only
@@ -116,12 +97,12 @@ pub trait HandoverHost:
 ///
 /// # Errors
 /// The slots cannot be moved now. Nothing has changed.
-pub fn move_slots(host: &mut impl HandoverHost, slots: SlotSet, target: NodeId) -> Result<(), Error> {
+pub fn move_slots(core: &mut Core, slots: SlotSet, target: NodeId) -> Result<(), Error> {
     // A cross-core transaction counts on its slots staying until it ends, which they do while a copy is made.
-    let must_copy = is_recorded(host.propagation(), host.cluster()) || host.coordinator().in_transaction();
-    match host.mesh().core_of(target).filter(|_| !must_copy) {
-        Some(core) => hand_over(host, &slots.iter().collect::<Vec<Slot>>(), core),
-        None => copy_slots(host, slots, target),
+    let must_copy = is_recorded(&core.propagation, &core.cluster) || core.coordinator.in_transaction();
+    match core.mesh.core_of(target).filter(|_| !must_copy) {
+        Some(core_index) => hand_over(core, &slots.iter().collect::<Vec<Slot>>(), core_index),
+        None => copy_slots(core, slots, target),
     }
 }
 
@@ -130,45 +111,45 @@ fn is_recorded(propagation: &Propagation, cluster: &Cluster) -> bool {
     propagation.has_own_targets() || cluster.has_replicas()
 }
 
-fn copy_slots(host: &mut (impl GiveSlots + ExportHost), slots: SlotSet, target: NodeId) -> Result<(), Error> {
-    check_may_copy(host)?;
-    begin_export(host, slots, target, None);
+fn copy_slots(core: &mut Core, slots: SlotSet, target: NodeId) -> Result<(), Error> {
+    check_may_copy(core)?;
+    begin_export(core, slots, target, None);
     Ok(())
 }
 
 /// Fails if no export may begin now.
-pub fn check_may_copy(host: &(impl GiveSlots + ExportHost)) -> Result<(), Error> {
-    if host.shutdown_forbids_moves() {
+pub fn check_may_copy(core: &Core) -> Result<(), Error> {
+    if core.shutdown_forbids_moves() {
         return Err(SHUTTING_DOWN);
     }
-    check_not_replaced(host.cluster())
+    check_not_replaced(&core.cluster)
 }
 
 /// Moves the tables of `slots` to the sibling `to`.
 ///
 /// # Errors
 /// The slots cannot be moved now. Nothing has changed.
-pub fn hand_over(host: &mut impl GiveSlots, slots: &[Slot], to: u16) -> Result<(), Error> {
-    if host.shutdown_forbids_moves() {
+pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> {
+    if core.shutdown_forbids_moves() {
         return Err(SHUTTING_DOWN);
     }
-    if host.in_batch() {
+    if core.in_batch() {
         return Err(IN_TRANSACTION);
     }
     let leaving: SlotSet = slots.iter().copied().collect();
-    host.slot_giver().check(slots, to)?;
+    core.slot_giver().check(slots, to)?;
     // What the sibling writes to these keys must come later in the stream of the process.
-    host.publish_journal();
-    let name = host.slot_giver().begin(&leaving, to);
-    let blocked = host.blocked().in_slots(|slot| leaving.contains(slot)).into_iter();
+    core.publish_journal();
+    let name = core.slot_giver().begin(&leaving, to);
+    let blocked = core.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
     let waits: Vec<_> = blocked
-        .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(host, session)?)))
+        .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(core, session)?)))
         .collect();
-    let tables = keyspace::remove_slots(host, &leaving);
-    host.slot_giver().send(name, &leaving, tables, &waits, to);
-    let SlotGiver { env, mesh, cluster, .. } = host.slot_giver();
+    let tables = keyspace::remove_slots(core, &leaving);
+    core.slot_giver().send(name, &leaving, tables, &waits, to);
+    let SlotGiver { env, mesh, cluster, .. } = core.slot_giver();
     cluster.give_slots(slots, mesh.node_id(to), env.bus_now()).map_err(refusal)?;
-    host.cluster_changed();
+    core.cluster_changed();
     Ok(())
 }
 
@@ -223,41 +204,41 @@ impl SlotGiver<'_> {
 }
 
 /// The sibling serves the slots, and its claim is on disk.
-pub fn handover_taken(host: &mut (impl HasSlotGiver + ClusterEvents), name: NodeId) {
-    let SlotGiver { env, cluster, data, .. } = host.slot_giver();
+pub fn handover_taken(core: &mut Core, name: NodeId) {
+    let SlotGiver { env, cluster, data, .. } = core.slot_giver();
     data.close_handover();
     cluster.slots_were_taken(env.bus_now());
-    host.cluster_changed();
-    let SlotGiver { env, migration, .. } = host.slot_giver();
+    core.cluster_changed();
+    let SlotGiver { env, migration, .. } = core.slot_giver();
     migration.log.end(env, name, "success", "");
 }
 
 /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
 /// replica, has replicas, has an append-only file or is loading.
-pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Handover>) {
-    let Some(handover) = host.slot_taker().accept_or_return(from, handover) else { return };
+pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
+    let Some(handover) = core.slot_taker().accept_or_return(from, handover) else { return };
     let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
     let slots: SlotSet = numbers.iter().copied().collect();
-    keyspace::delete_slots(host, &slots);
-    host.slot_taker().put_tables(tables);
+    keyspace::delete_slots(core, &slots);
+    core.slot_taker().put_tables(tables);
     for (session, wait) in blocked {
         probe::mark(Mark::BlockedClientMovesWithSlot);
-        host.blocked_mut().add(session, wait);
-        blocking::confirm_wait(host, session);
-        host.offload_moved_restore(session);
+        core.blocked.add(session, wait);
+        blocking::confirm_wait(core, session);
+        core.offload_moved_restore(session);
     }
-    host.update_event_recording();
-    let SlotTaker { env, mesh, cluster, .. } = host.slot_taker();
+    core.update_event_recording();
+    let SlotTaker { env, mesh, cluster, .. } = core.slot_taker();
     let sibling = mesh.node_id(from);
     cluster.raise_current_epoch(epoch);
     cluster.take_slots(&numbers, sibling, env.bus_now());
-    host.cluster_changed();
-    let SlotTaker { env, cluster, migration, .. } = host.slot_taker();
+    core.cluster_changed();
+    let SlotTaker { env, cluster, migration, .. } = core.slot_taker();
     if !returned {
         let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
         migration.log.begin(env, job, "success");
-        host.nodes_writer().send_when_saved(from, || Message::HandoverTaken(name));
-        host.fetch_memory(from, numbers);
+        core.nodes_writer().send_when_saved(from, || Message::HandoverTaken(name));
+        core.fetch_memory(from, numbers);
     } else if cluster.check_handover(&numbers, sibling).is_ok() {
         migration.log.end(
             env,
@@ -265,8 +246,8 @@ pub fn take_handover(host: &mut impl HandoverHost, from: u16, handover: Box<Hand
             "cancelled",
             "Target node records its writes or is loading: the slots are copied instead",
         );
-        if let Err(error) = copy_slots(host, slots, sibling) {
-            let SlotTaker { env, migration, .. } = host.slot_taker();
+        if let Err(error) = copy_slots(core, slots, sibling) {
+            let SlotTaker { env, migration, .. } = core.slot_taker();
             migration.log.end(env, name, "failed", error.as_str());
         }
     } else {
@@ -304,11 +285,11 @@ impl SlotTaker<'_> {
 }
 
 /// Takes over the slots that have arrived, without handling the messages before them. Returns whether there were any.
-pub fn take_arrived_slots(host: &mut impl HandoverHost) -> bool {
+pub fn take_arrived_slots(core: &mut Core) -> bool {
     let mut has_taken = false;
-    while let Some((from, handover)) = host.mesh_mut().next_handover() {
+    while let Some((from, handover)) = core.mesh.next_handover() {
         probe::mark(Mark::SlotIsTakenEarly);
-        take_handover(host, from, handover);
+        take_handover(core, from, handover);
         has_taken = true;
     }
     has_taken
@@ -316,11 +297,11 @@ pub fn take_arrived_slots(host: &mut impl HandoverHost) -> bool {
 
 /// Within a cross-core transaction: holds `cores` and completes the handovers between them, so that every key is on a
 /// core. That takes several rounds if a queue is full, or if slots are sent back.
-pub fn collect_moving_slots(host: &mut (impl HandoverHost + Coordinate), cores: &[u16]) {
+pub fn collect_moving_slots(core: &mut Core, cores: &[u16]) {
     loop {
-        host.on_cores(cores, |host| host.mesh_mut().send_early());
+        core.on_cores(cores, |core| core.mesh.send_early());
         let is_unsettled =
-            host.on_cores(cores, |host| take_arrived_slots(host) || host.mesh().has_unsent_handover(cores));
+            core.on_cores(cores, |core| take_arrived_slots(core) || core.mesh.has_unsent_handover(cores));
         if !is_unsettled.contains(&true) {
             return;
         }

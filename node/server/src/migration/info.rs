@@ -8,7 +8,7 @@ view! {
     pub struct MigrationInfo<'a> {
         migration: &'a Migration,
     }
-    pub trait HasMigrationInfo { fn migration_info(&self); }
+    pub fn migration_info(&self);
 }
 
 impl MigrationInfo<'_> {

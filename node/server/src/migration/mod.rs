@@ -35,20 +35,15 @@ use commands::table::{Command, CommandRef, Flags};
 use store::DbIndex;
 
 pub use self::atomic::{
-    AbortHost, ExportHost, ImportFileHost, ImportHost, RequestHost, SyncSlotsHost, cancel_migration,
-    fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports, fail_slot_migrations,
-    run_import,
+    cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports,
+    fail_slot_migrations, run_import,
 };
 pub use self::balance::{CoreLoad, balance_slots};
-pub use self::barrier::{BarrierHost, barrier_returned, forward_barrier, slots_moved};
+pub use self::barrier::{barrier_returned, forward_barrier, slots_moved};
 pub use self::handover::{
-    GiveSlots, Handover, HandoverHost, collect_moving_slots, hand_over, handover_taken, take_arrived_slots,
-    take_handover,
+    Handover, collect_moving_slots, hand_over, handover_taken, take_arrived_slots, take_handover,
 };
-pub use self::migrate::{
-    HasStepDetector, MigrateHost, TransferHost, await_other_holder, close_replaced_senders, note_listed_keys,
-    report_keys,
-};
+pub use self::migrate::{await_other_holder, close_replaced_senders, note_listed_keys, report_keys};
 use crate::client::pause::MAY_WRITE;
 use crate::keyspace::Data;
 use crate::migration::atomic::{Exports, Imports};
@@ -73,8 +68,6 @@ pub struct Migration {
     /// Slot moves during which the ingress must hold commands.
     barrier: SlotMoveBarrier,
 }
-
-part!(pub trait HasMigration { fn migration / migration_mut -> Migration });
 
 impl Migration {
     /// Whether some writes to `slot` must wait: keys of it are being sent, or its export has paused writes.

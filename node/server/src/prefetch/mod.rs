@@ -23,7 +23,7 @@ view! {
         cluster: &'a Cluster,
         data: &'a Data,
     }
-    pub trait HasPrefetcher { fn prefetcher(&self); }
+    pub fn prefetcher(&self);
 }
 
 impl Prefetcher<'_> {

@@ -19,11 +19,6 @@ pub struct Env {
     now_ms: Cell<u64>,
 }
 
-/// Lends the environment.
-pub trait HasEnv {
-    fn env(&self) -> &Env;
-}
-
 impl Env {
     /// The environment of core `index` of `process`.
     pub fn new(index: u16, process: Arc<Process>, config: Config) -> Env {

@@ -29,7 +29,7 @@ view! {
         env: &'a Env,
         shutdown: &'a CoreShutdown,
     }
-    pub trait HasServerInfo { fn server_info(&self); }
+    pub fn server_info(&self);
 }
 
 impl ServerInfo<'_> {

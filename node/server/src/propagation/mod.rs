@@ -10,16 +10,16 @@
 //!
 //! How batches work:
 //!
-//! - [`Propagate::begin_batch`] and [`Propagate::end_batch`] enclose a batch. They nest, and only the outermost pair counts.
+//! - [`Core::begin_batch`] and [`Core::end_batch`] enclose a batch. They nest, and only the outermost pair counts.
 //!   Every data command has its own pair (`run_data`); EXEC and scripts enclose all their commands in one.
-//! - [`Propagate::propagate`] adds a command to the open batch, or sends it at once if there is none (active expiry,
+//! - [`Core::propagate`] adds a command to the open batch, or sends it at once if there is none (active expiry,
 //!   eviction, FUNCTION LOAD).
 //! - Clients blocked on keys are served after the outermost batch, each in a batch of its own.
 //! - The deletion of an expired key comes before the command that found it.
 //! - A command that changed nothing (`Effects::dirty`) and named no other commands is not sent.
 //!
 //! Without replicas and without an append-only file `Effects::recording` is off, and all of this costs one branch. A
-//! new target must be added to [`Propagate::update_recording`] and to [`Propagate::feed_targets`]. Each target writes SELECT at the start
+//! new target must be added to [`Core::update_recording`] and to [`Core::feed_targets`]. Each target writes SELECT at the start
 //! of its own stream, and where the database changes.
 //!
 //! `batch` encodes the commands, once for all targets. These are higher subjects, so the core feeds them. The batches of a
@@ -39,8 +39,8 @@ use resp::Segment;
 use scripting::PropagateTo;
 use store::DbIndex;
 
+use crate::core::Core;
 use crate::keyspace::{Data, delete_command};
-use crate::mesh::gates::Tickets;
 use crate::process::env::Env;
 use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS, PropagationBatch};
 use crate::propagation::journal::Journal;
@@ -138,8 +138,6 @@ impl Propagation {
     }
 }
 
-part!(pub trait HasPropagation { fn propagation / propagation_mut -> Propagation });
-
 view! {
     /// Adds commands to the batch.
     pub struct BatchWriter<'a> {
@@ -147,7 +145,7 @@ view! {
         data: &'a mut Data,
         propagation: &'a mut Propagation,
     }
-    pub trait HasBatchWriter { fn batch_writer(&mut self); }
+    pub fn batch_writer(&mut self);
 }
 
 impl BatchWriter<'_> {
@@ -194,45 +192,32 @@ impl BatchWriter<'_> {
     }
 }
 
-/// Sends commands to the replicas and the append-only file.
-pub trait Propagate: HasPropagation + HasBatchWriter {
-    /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
-    fn feed_targets(&mut self);
-
-    /// Adds what this core has collected to the stream of the process.
-    fn publish_journal(&mut self);
-
-    /// Ends the share of this core in a transaction.
-    fn seal_share(&mut self, tickets: &Tickets);
-
-    /// Turns the recording of commands on if any target takes them, and off otherwise.
-    fn update_recording(&mut self);
-
+impl Core {
     /// Whether some records of this core wait for siblings before they enter the stream of the process.
-    fn journal_lags(&mut self) -> bool {
+    pub fn journal_lags(&mut self) -> bool {
         self.publish_journal();
         let BatchWriter { env, propagation, .. } = self.batch_writer();
         propagation.journal.lag(env.process().journals(), env.index(), false).is_some()
     }
 
-    /// Begins a batch: everything up to the matching [`Propagate::end_batch`] is propagated as one transaction.
+    /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.
     #[inline(always)]
-    fn begin_batch(&mut self) {
-        self.propagation_mut().batch.begin();
+    pub fn begin_batch(&mut self) {
+        self.propagation.batch.begin();
     }
 
     /// Ends a batch; the outermost one is sent.
     #[inline(always)]
-    fn end_batch(&mut self) {
-        if self.propagation_mut().batch.end() {
+    pub fn end_batch(&mut self) {
+        if self.propagation.batch.end() {
             self.deliver_batch();
         }
     }
 
     /// Sends the commands that were collected so far.
-    fn deliver_batch(&mut self) {
+    pub fn deliver_batch(&mut self) {
         self.feed_targets();
-        let Propagation { batch, journal, step, has_share, .. } = self.propagation_mut();
+        let Propagation { batch, journal, step, has_share, .. } = &mut self.propagation;
         *has_share |= step.is_some() && batch.has_commands();
         match step {
             _ if !journal.is_on() => {}
@@ -244,12 +229,12 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
 
     /// Whether a batch is open, so that the running command is part of something larger: EXEC or a script.
     #[inline]
-    fn in_batch(&self) -> bool {
-        self.propagation().batch.is_open()
+    pub fn in_batch(&self) -> bool {
+        self.propagation.batch.is_open()
     }
 
     /// Adds a command to the open batch, or sends it at once if there is none.
-    fn propagate(&mut self, words: &[&[u8]]) {
+    pub fn propagate(&mut self, words: &[&[u8]]) {
         if self.batch_writer().data.is_recording() {
             self.begin_batch();
             self.batch_writer().add(words);
@@ -258,18 +243,18 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     }
 
     /// The same, but not for the replicas of the process if the command `is_internal` to it.
-    fn propagate_unless_internal(&mut self, words: &[&[u8]], is_internal: bool) {
-        let was_muted = self.propagation().journal.is_muted;
-        self.propagation_mut().mute_journal(was_muted || is_internal);
+    pub fn propagate_unless_internal(&mut self, words: &[&[u8]], is_internal: bool) {
+        let was_muted = self.propagation.journal.is_muted;
+        self.propagation.mute_journal(was_muted || is_internal);
         self.propagate(words);
-        self.propagation_mut().mute_journal(was_muted);
+        self.propagation.mute_journal(was_muted);
     }
 
     /// The same, but only for the replicas of the process. A message has no database.
-    fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
-        if self.propagation().journal.is_on() && self.propagation_targets().replicas {
+    pub fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
+        if self.propagation.journal.is_on() && self.propagation_targets().replicas {
             self.begin_batch();
-            let Propagation { batch, step, last_db, .. } = self.propagation_mut();
+            let Propagation { batch, step, last_db, .. } = &mut self.propagation;
             let words = words.iter().copied().map(Segment::Bytes);
             batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.unwrap_or(0));
             self.end_batch();
@@ -277,7 +262,7 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     }
 
     /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
-    fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
+    pub fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
         let keys = self.batch_writer().data.keys();
         if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
         {
@@ -286,7 +271,7 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     }
 
     /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
-    fn propagate_value(&mut self, key: &[u8]) {
+    pub fn propagate_value(&mut self, key: &[u8]) {
         debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
         let BatchWriter { data, propagation, .. } = self.batch_writer();
         let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
@@ -300,12 +285,12 @@ pub trait Propagate: HasPropagation + HasBatchWriter {
     }
 
     /// Which targets get the running command.
-    fn propagation_targets(&self) -> PropagateTo {
-        self.propagation().propagate_to
+    pub fn propagation_targets(&self) -> PropagateTo {
+        self.propagation.propagate_to
     }
 
     /// Sets which targets get the commands to come, and returns which did before.
-    fn set_propagation_targets(&mut self, targets: PropagateTo) -> PropagateTo {
-        mem::replace(&mut self.propagation_mut().propagate_to, targets)
+    pub fn set_propagation_targets(&mut self, targets: PropagateTo) -> PropagateTo {
+        mem::replace(&mut self.propagation.propagate_to, targets)
     }
 }

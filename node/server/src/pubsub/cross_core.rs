@@ -11,9 +11,10 @@ use bytes::Bytes;
 use cluster::Owner;
 
 use crate::cluster_node::route::core_of_node;
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::pubsub::interests::{Audience, Published};
-use crate::pubsub::{Kind, Publish, Publisher};
+use crate::pubsub::{Kind, Publisher};
 
 /// A message to another core.
 fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> Message {
@@ -27,31 +28,31 @@ fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> 
 
 /// PUBLISH and SPUBLISH: sends a message to subscribers here, on other cores and on other nodes. Returns the number of
 /// receivers here.
-pub(super) fn publish(host: &mut impl Publish, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
-    let mut publisher = host.publisher();
+pub(super) fn publish(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
+    let mut publisher = core.publisher();
     let receivers = publisher.publish_here(kind, channel, message, Audience::All);
     publisher.publish_to_siblings(kind, channel, message);
-    publish_to_peers(host, kind, channel, message);
+    publish_to_peers(core, kind, channel, message);
     receivers
 }
 
 /// One core's part of PUBLISH and SPUBLISH from an ingress client: sends the message to its own subscribers. Exactly
 /// one core also sends it to other nodes: for a shard channel the core that owns the slot, for a normal channel the
 /// core that received the command.
-pub(super) fn publish_part(host: &mut impl Publish, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
-    let mut publisher = host.publisher();
+pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
+    let mut publisher = core.publisher();
     let receivers = publisher.publish_here(kind, channel, message, Audience::All);
     if kind == Kind::Shard && publisher.cluster.owner(key_slot(channel)) == Owner::Me {
-        publish_to_peers(host, kind, channel, message);
+        publish_to_peers(core, kind, channel, message);
     }
     receivers
 }
 
 /// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
-pub fn publish_to_peers(host: &mut impl Publish, kind: Kind, channel: &[u8], message: &[u8]) {
-    host.publisher().publish_on_bus(kind, channel, message);
-    host.apply_cluster_effects();
-    host.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
+pub fn publish_to_peers(core: &mut Core, kind: Kind, channel: &[u8], message: &[u8]) {
+    core.publisher().publish_on_bus(kind, channel, message);
+    core.apply_cluster_effects();
+    core.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
 }
 
 impl Publisher<'_> {

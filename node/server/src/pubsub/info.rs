@@ -8,7 +8,7 @@ view! {
     pub struct PubSubInfo<'a> {
         pubsub: &'a PubSub,
     }
-    pub trait HasPubSubInfo { fn pubsub_info(&self); }
+    pub fn pubsub_info(&self);
 }
 
 impl PubSubInfo<'_> {

@@ -2,11 +2,11 @@
 //! messages themselves.
 
 use crate::client::connection::Client;
-use crate::keyspace::KeyEvents;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::pubsub::monitor::Monitors;
-use crate::pubsub::{HasPubSub, Kind, PubSub};
+use crate::pubsub::{Kind, PubSub};
 
 /// Which subscribers of a core receive a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,7 +69,7 @@ view! {
         interests: &'a mut SiblingInterests,
         monitors: &'a mut Monitors,
     }
-    pub trait HasAnnouncer { fn announcer(&mut self); }
+    pub fn announcer(&mut self);
 }
 
 impl Announcer<'_> {
@@ -91,32 +91,27 @@ impl Announcer<'_> {
     }
 }
 
-/// What it takes to add or remove a subscriber or a monitor.
-pub trait Subscribe: HasPubSub + HasAnnouncer + KeyEvents {}
-
-impl<H: HasPubSub + HasAnnouncer + KeyEvents> Subscribe for H {}
-
 /// Updates what this core records, and what it wants to receive from other cores, after the interests of its clients
 /// have changed.
-pub(super) fn update_interests(host: &mut impl Subscribe) {
-    host.update_event_recording();
-    let mut announcer = host.announcer();
+pub(super) fn update_interests(core: &mut Core) {
+    core.update_event_recording();
+    let mut announcer = core.announcer();
     announcer.update_monitors();
     announcer.announce();
 }
 
 /// Another core wants to receive something else now.
-pub fn on_interests(host: &mut impl Subscribe, core: u16, wants: Interests) {
-    host.announcer().interests.of_siblings[usize::from(core)] = wants;
-    host.update_event_recording();
-    host.announcer().update_monitors();
+pub fn on_interests(core: &mut Core, core_index: u16, wants: Interests) {
+    core.announcer().interests.of_siblings[usize::from(core_index)] = wants;
+    core.update_event_recording();
+    core.announcer().update_monitors();
 }
 
 /// Ends all subscriptions of a client without notifying it.
-pub fn forget_subscriptions(host: &mut impl Subscribe, client: &mut Client) {
+pub fn forget_subscriptions(core: &mut Core, client: &mut Client) {
     if client.is_subscriber() {
         client.set_subscriber(false);
-        host.pubsub_mut().forget(client.index());
-        update_interests(host);
+        core.pubsub.forget(client.index());
+        update_interests(core);
     }
 }

@@ -26,17 +26,14 @@ mod tests;
 use cluster::Cluster;
 pub use cross_core::publish_to_peers;
 use interests::SiblingInterests;
-pub use interests::{Subscribe, forget_subscriptions, on_interests};
+pub use interests::{forget_subscriptions, on_interests};
 pub use subscriptions::{Kind, PubSub};
 
 use crate::client::Clients;
 use crate::client::push::Pusher;
-use crate::cluster_node::ClusterEvents;
 use crate::mesh::Mesh;
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
-
-part!(pub trait HasPubSub { fn pubsub / pubsub_mut -> PubSub });
 
 view! {
     /// Sends messages to subscribers.
@@ -49,17 +46,11 @@ view! {
         pubsub: &'a mut PubSub,
         interests: &'a SiblingInterests,
     }
-    pub trait HasPublisher { fn publisher(&mut self); }
+    pub fn publisher(&mut self);
 }
 
 impl Publisher<'_> {
     fn pusher(&mut self) -> Pusher<'_> {
         Pusher::new(self.env, self.telemetry, self.clients)
     }
-}
-
-/// What it takes to publish on the cluster bus too.
-pub trait Publish: HasPublisher + ClusterEvents {
-    /// Adds a command that publishes a message to the replication stream of the process.
-    fn publish_to_replicas(&mut self, words: &[&[u8]]);
 }

@@ -4,7 +4,6 @@ use base::key_slot;
 
 use crate::core::Core;
 use crate::process::listeners::ListenerKind;
-use crate::pubsub::HasPublisher;
 
 #[test]
 fn a_message_arrives_once_for_each_matching_subscription() {

@@ -49,7 +49,7 @@ view! {
         cluster: &'a Cluster,
         replication: &'a mut Replication,
     }
-    pub trait HasSyncAcceptor { fn sync_acceptor(&mut self); }
+    pub fn sync_acceptor(&mut self);
 }
 
 impl SyncAcceptor<'_> {

@@ -23,21 +23,17 @@ use crate::client::connection::{Client, Closing};
 use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
 use crate::client::transaction::Queued;
+use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
-use crate::cluster_node::{ClusterEvents, HasClusterNode, route};
-use crate::command::Execute;
-use crate::keyspace::HasData;
-use crate::prefetch::HasPrefetcher;
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::fatal;
-use crate::propagation::Propagate;
 use crate::propagation::batch::is_empty_hdel;
 use crate::replication::Replication;
 use crate::replication::moves::apply_move_note;
 use crate::replication::replicas::SYNCHRONOUS;
 use crate::replication::upstream::Link;
 use crate::scheduler::Scheduler;
-use crate::scripts::HasScripts;
 use crate::storage::{Aof, Saves};
 use crate::telemetry::Telemetry;
 
@@ -98,21 +94,13 @@ view! {
         aof: &'a mut Aof,
         replication: &'a mut Replication,
     }
-    pub trait HasStreamReader { fn stream_reader(&mut self); }
-}
-
-/// What applying the stream needs: it runs commands.
-pub trait ApplyHost:
-    HasStreamReader + HasClusterNode + ClusterEvents + HasPrefetcher + HasScripts + HasData + Execute + Propagate
-{
-    /// Runs a suspended script that was killed until it has ended.
-    fn finish_killed_script(&mut self);
+    pub fn stream_reader(&mut self);
 }
 
 /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its keys
 /// nor its code may change under it.
-pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8]) {
-    let reader = host.stream_reader();
+pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
+    let reader = core.stream_reader();
     client.count_input(data.len(), reader.env.now_ms());
     reader.telemetry.count_replication_input(data.len());
     let now = reader.env.bus_now();
@@ -122,69 +110,69 @@ pub fn receive_stream(host: &mut impl ApplyHost, client: &mut Client, data: &[u8
     let mut inbound = mem::take(&mut reader.replication.inbound);
     let mut input = mem::take(&mut inbound.input);
     input.append(data);
-    run_stream(host, client, &mut inbound, &mut input);
+    run_stream(core, client, &mut inbound, &mut input);
     if !input.is_empty() {
         inbound.input = input;
     }
-    host.stream_reader().end_read(client, inbound);
-    host.serve_blocked();
-    host.stream_reader().report_progress(now);
+    core.stream_reader().end_read(client, inbound);
+    core.serve_blocked();
+    core.stream_reader().report_progress(now);
 }
 
 /// Applies what the master sent while a script was suspended, or while `nodes.conf` was being saved.
-pub fn apply_kept_stream(host: &mut impl ApplyHost) {
-    let StreamReader { clients, replication, .. } = host.stream_reader();
+pub fn apply_kept_stream(core: &mut Core) {
+    let StreamReader { clients, replication, .. } = core.stream_reader();
     if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link())
         && !replication.inbound.input.is_empty()
         && let Some(mut client) = clients.take(session)
     {
         // It counts even if the master has disconnected since.
         let closing = client.reopen();
-        receive_stream(host, &mut client, &[]);
+        receive_stream(core, &mut client, &[]);
         client.close(closing);
-        let clients = host.stream_reader().clients;
+        let clients = core.stream_reader().clients;
         clients.put(client);
         clients.queue_flush(session.index);
     }
 }
 
 /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
-pub fn finish_kept_stream(host: &mut impl ApplyHost) {
-    host.stream_reader().replication.inbound.is_ending = true;
-    apply_kept_stream(host);
-    while !host.stream_reader().replication.inbound.input.is_empty() && host.scripting_mut().abort() {
+pub fn finish_kept_stream(core: &mut Core) {
+    core.stream_reader().replication.inbound.is_ending = true;
+    apply_kept_stream(core);
+    while !core.stream_reader().replication.inbound.input.is_empty() && core.scripting.abort() {
         warning!(
             "The link with the primary is closing. Killing the running script to apply the last writes."
         );
-        host.finish_killed_script();
-        apply_kept_stream(host);
+        core.finish_killed_script();
+        apply_kept_stream(core);
     }
 }
 
 /// Runs the complete commands in `input`.
-fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
+fn run_stream(core: &mut Core, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
     let mut prefetched = 0;
-    while client.is_open() && !host.scripting().is_suspended() {
+    while client.is_open() && !core.scripting.is_suspended() {
         // The AOF must not get ahead of what `nodes.conf` says about the slots, or a restart could take an emptied one.
-        if !host.node().has_saved(client.awaited_save())
-            && host.stream_reader().cluster.config().syncs_set_slot
+        if !core.node.has_saved(client.awaited_save())
+            && core.stream_reader().cluster.config().syncs_set_slot
             && !inbound.is_ending
         {
             return;
         }
         if prefetched == 0 {
-            prefetched = host.prefetcher().prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
+            prefetched = core.prefetcher().prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
         }
         prefetched -= 1;
         match input.next(&LIMITS) {
             Ok(Next::Request) => {
                 let (bytes, parser) = input.request();
                 let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
-                host.stream_reader()
+                core.stream_reader()
                     .telemetry
                     .begin_request(inbound.queued_bytes.len() + input.request_len());
-                apply_command(host, client, inbound, &Args::from_parser(&words, parser));
-                let reader = host.stream_reader();
+                apply_command(core, client, inbound, &Args::from_parser(&words, parser));
+                let reader = core.stream_reader();
                 if reader.replication.is_stopped() {
                     // The offset stays before this command, so WAIT on the master does not count this replica.
                     return client.shut();
@@ -202,7 +190,7 @@ fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbo
                 return client.shut();
             }
         }
-        host.stream_reader().replication.relay(inbound, input);
+        core.stream_reader().replication.relay(inbound, input);
         input.advance();
     }
     if client.is_open() {
@@ -210,63 +198,63 @@ fn run_stream(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbo
     }
 }
 
-fn apply_command(host: &mut impl ApplyHost, client: &mut Client, inbound: &mut Inbound, args: &Args<'_>) {
+fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, args: &Args<'_>) {
     let command = match CommandRef::resolve_trusted(args) {
         Ok(command) => command,
         Err(_) if is_empty_hdel(args) => return,
-        Err(error) => return host.stream_reader().fail_command(args, &error, true),
+        Err(error) => return core.stream_reader().fail_command(args, &error, true),
     };
     match (command.run, &mut inbound.queue) {
         (Run::Server(ServerCommand::Multi), _) => inbound.queue = Some(Vec::new()),
         (Run::Server(ServerCommand::Exec), queue) => {
             let queue = queue.take().unwrap_or_default();
-            host.begin_batch();
+            core.begin_batch();
             for queued in &queue {
-                apply_one(host, client, queued.command, &Args::from_buffers(&queued.words(), &queued.args));
+                apply_one(core, client, queued.command, &Args::from_buffers(&queued.words(), &queued.args));
             }
-            host.end_batch();
+            core.end_batch();
         }
         // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
         (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
         (Run::Server(ServerCommand::Replconf), None) => {
             inbound.ack_asked |= args.is(1, "getack");
-            let StreamReader { env, cluster, aof, .. } = host.stream_reader();
+            let StreamReader { env, cluster, aof, .. } = core.stream_reader();
             if apply_move_note(cluster, args, env.bus_now()) {
                 // This replica may soon have the only copy of the keys.
                 aof.hurry();
-                let before = host.node().last_save();
-                host.apply_cluster_effects();
-                if host.node().last_save() > before {
-                    client.await_save(host.node().last_save());
+                let before = core.node.last_save();
+                core.apply_cluster_effects();
+                if core.node.last_save() > before {
+                    client.await_save(core.node.last_save());
                 }
             }
         }
         (Run::Server(ServerCommand::Ping), None) => {}
-        (_, None) => apply_one(host, client, command, args),
+        (_, None) => apply_one(core, client, command, args),
     }
 }
 
-fn apply_one(host: &mut impl ApplyHost, client: &mut Client, command: CommandRef, args: &Args<'_>) {
+fn apply_one(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) {
     let slot = match route::keys_of(&command, args) {
         KeySlots::None | KeySlots::Across => None,
         KeySlots::In(slot) => Some(slot),
     };
     if command.has(WRITE) {
-        host.stream_reader().check_disk();
+        core.stream_reader().check_disk();
     }
     client.set_last_command(Some(command));
     client.count_commands(1);
     let mark = client.reply_mut().mark();
-    client.select(host.stream_reader().replication.stream.db);
-    let context = ExecContext { may_block: false, ..host.exec_context(client) };
-    host.data_mut().set_expired_keys(ExpiredKeys::Keep);
-    let outcome = host.call_once(client, command, args, slot, context);
-    host.data_mut().set_expired_keys(ExpiredKeys::Hide);
-    host.stream_reader().replication.stream.db = client.db();
+    client.select(core.stream_reader().replication.stream.db);
+    let context = ExecContext { may_block: false, ..core.exec_context(client) };
+    core.data.set_expired_keys(ExpiredKeys::Keep);
+    let outcome = core.call_once(client, command, args, slot, context);
+    core.data.set_expired_keys(ExpiredKeys::Hide);
+    core.stream_reader().replication.stream.db = client.db();
     client.reply_mut().truncate(mark);
     if let Err(error) = outcome {
-        host.stream_reader().fail_command(args, &error, is_not_understood(command, &error));
+        core.stream_reader().fail_command(args, &error, is_not_understood(command, &error));
     }
 }
 

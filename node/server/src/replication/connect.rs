@@ -18,11 +18,11 @@ use runtime::log::{notice, warning};
 use runtime::{allocator, executor};
 use rustls::ClientConfig;
 
-use crate::keyspace::HasData;
-use crate::process::env::{Env, HasEnv};
+use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::settings;
 use crate::replication::process::Source;
-use crate::replication::{HasReplication, Link, MasterReport, Replication, Scope};
+use crate::replication::{Link, MasterReport, Replication, Scope};
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 use crate::tls::channel::Channel;
 
@@ -84,20 +84,20 @@ impl Replication {
 }
 
 /// The task that links to the master with this [`Source::id`]. When that changes, its next step fails.
-pub struct LinkTask<'a, H> {
-    host: &'a RefCell<H>,
+pub struct LinkTask<'a> {
+    core: &'a RefCell<Core>,
     scope: Scope,
     id: u64,
     attempted_at: Cell<Instant>,
 }
 
-impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
-    pub fn new(host: &'a RefCell<H>, scope: Scope, id: u64) -> Self {
-        LinkTask { host, scope, id, attempted_at: Cell::new(Instant::now()) }
+impl<'a> LinkTask<'a> {
+    pub fn new(core: &'a RefCell<Core>, scope: Scope, id: u64) -> Self {
+        LinkTask { core, scope, id, attempted_at: Cell::new(Instant::now()) }
     }
 
-    pub fn host(&self) -> &'a RefCell<H> {
-        self.host
+    pub fn core(&self) -> &'a RefCell<Core> {
+        self.core
     }
 
     pub fn id(&self) -> u64 {
@@ -106,17 +106,17 @@ impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
 
     /// Runs `work` unless the task is replaced.
     pub fn with_source<R>(&self, work: impl FnOnce(&mut Source) -> R) -> Result<R, Ended> {
-        let host = &mut *self.host.borrow_mut();
+        let core = &mut *self.core.borrow_mut();
         let result = match self.scope {
-            Scope::Core => host.replication_mut().upstream_of(self.id).map(|it| work(&mut it.source)),
-            Scope::Process => host.replication().process.with(|shared| shared.source(self.id).map(work)),
+            Scope::Core => core.replication.upstream_of(self.id).map(|it| work(&mut it.source)),
+            Scope::Process => core.replication.process.with(|shared| shared.source(self.id).map(work)),
         };
         result.ok_or(Ended::Replaced)
     }
 
     /// Publishes the state of the link, and that the master has just been heard.
     pub fn report(&self, link: Link) -> Result<(), Ended> {
-        let now = self.host.borrow().env().bus_now();
+        let now = self.core.borrow().env.bus_now();
         self.with_source(|source| (source.master.link, source.master.heard_ms) = (link, now))
     }
 
@@ -127,11 +127,11 @@ impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
 
     pub(super) fn check_silence(&self) -> Result<(), Ended> {
         let master = self.with_source(|source| source.master.clone())?;
-        master.check_silence(self.host.borrow().env()).map_err(|why| Ended::Broken(why.to_owned()))
+        master.check_silence(&self.core.borrow().env).map_err(|why| Ended::Broken(why.to_owned()))
     }
 
     fn timeout(&self) -> Duration {
-        Duration::from_secs(u64::from(self.host.borrow().env().config().replication.repl_timeout))
+        Duration::from_secs(u64::from(self.core.borrow().env.config().replication.repl_timeout))
     }
 
     /// Opens a connection that takes up to `read_bytes` at once.
@@ -139,7 +139,7 @@ impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
         &self,
         tls: Option<Arc<ClientConfig>>,
         read_bytes: usize,
-    ) -> Result<Connection<'_, H>, Ended> {
+    ) -> Result<Connection<'_>, Ended> {
         self.report(Link::Connecting)?;
         let MasterReport { host: name, port, .. } = self.with_source(|source| source.master.clone())?;
         notice!("Connecting to PRIMARY {name}:{port}");
@@ -147,7 +147,7 @@ impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
         let address = executor::resolve(&name, port).await;
         let address =
             address.map_err(|e| Ended::Broken(format!("Unable to connect to PRIMARY {name}: {e}")))?;
-        let own = settings::source_address(self.host.borrow().env().config());
+        let own = settings::source_address(self.core.borrow().env.config());
         let stream = Channel::connect(address, own, self.timeout(), tls).await;
         let stream = stream.map_err(|e| Ended::Broken(format!("Error condition on socket for SYNC: {e}")))?;
         let socket = stream.socket().socket().try_clone()?;
@@ -186,14 +186,14 @@ impl<'a, H: HasEnv + HasData + HasReplication> LinkTask<'a, H> {
 }
 
 /// The connection of one attempt.
-pub struct Connection<'a, H> {
-    task: &'a LinkTask<'a, H>,
+pub struct Connection<'a> {
+    task: &'a LinkTask<'a>,
     pub(super) stream: Channel,
     buffer: Vec<u8>,
     rest: Range<usize>,
 }
 
-impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
+impl Connection<'_> {
     /// What the handshake and the snapshot have left of the last read.
     pub fn received(&self) -> &[u8] {
         &self.buffer[self.rest.clone()]
@@ -212,7 +212,7 @@ impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
             Some(Err(error)) => return Some(Err(error.into())),
             Some(Ok(len)) => len,
         };
-        let now = self.task.host.borrow().env().bus_now();
+        let now = self.task.core.borrow().env.bus_now();
         Some(self.task.with_source(|source| source.master.heard_ms = now))
     }
 
@@ -236,7 +236,7 @@ impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
         loop {
             self.write(&handshake.output()).await?;
             self.read().await?;
-            if let Some(upstream) = self.task.host.borrow_mut().replication_mut().upstream_of(self.task.id) {
+            if let Some(upstream) = self.task.core.borrow_mut().replication.upstream_of(self.task.id) {
                 upstream.left_behind = true;
             }
             let answer = handshake.receive(self.received());
@@ -265,25 +265,25 @@ impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
         notice!("PRIMARY <-> REPLICA sync: Loading DB in memory");
         let mut memory = 0;
         let outcome = async { install(self.load(payload, &mut memory).await?).await }.await;
-        self.task.host.borrow_mut().replication_mut().add_staged_bytes(-memory);
+        self.task.core.borrow_mut().replication.add_staged_bytes(-memory);
         outcome.inspect(|()| notice!("PRIMARY <-> REPLICA sync: Finished with success"))
     }
 
     async fn load(&mut self, mut payload: SnapshotReceiver, memory: &mut isize) -> Result<StagedLoad, Ended> {
         let task = self.task;
-        let mut staged = self.stage(memory, |host| match task.scope {
-            Scope::Core => StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep),
-            Scope::Process => StagedLoad::begin_for_all_cores(host.env(), host.data()),
+        let mut staged = self.stage(memory, |core| match task.scope {
+            Scope::Core => StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep),
+            Scope::Process => StagedLoad::begin_for_all_cores(&core.env, &core.data),
         });
         let failed = if task.scope == Scope::Core { load_failed } else { Ended::Unusable };
-        let mut loading = Loading::new(task.host.borrow().env().now_ms(), payload.length().unwrap_or(0));
+        let mut loading = Loading::new(task.core.borrow().env.now_ms(), payload.length().unwrap_or(0));
         loop {
             let mut bytes = Vec::new();
             let end = payload.take(self.received(), &mut bytes);
             loading.advance_to(payload.received());
             task.report(Link::ReceivingSnapshot(loading))?;
             self.stage(memory, |_| staged.feed(&bytes));
-            let mut load_slice = |host: &H| staged.load_slice(host.env(), host.data(), SLICE);
+            let mut load_slice = |core: &Core| staged.load_slice(&core.env, &core.data, SLICE);
             while self.stage(memory, &mut load_slice).map_err(failed)? == Progress::More {
                 task.yield_now().await?;
             }
@@ -297,11 +297,11 @@ impl<H: HasEnv + HasData + HasReplication> Connection<'_, H> {
     }
 
     /// Counts what `work` allocates as the `memory` of the snapshot, for which no key is evicted.
-    fn stage<R>(&self, memory: &mut isize, work: impl FnOnce(&H) -> R) -> R {
-        let host = &mut *self.task.host.borrow_mut();
-        let (result, allocated) = allocator::measure_allocation(|| work(host));
+    fn stage<R>(&self, memory: &mut isize, work: impl FnOnce(&Core) -> R) -> R {
+        let core = &mut *self.task.core.borrow_mut();
+        let (result, allocated) = allocator::measure_allocation(|| work(core));
         *memory += allocated;
-        host.replication_mut().add_staged_bytes(allocated);
+        core.replication.add_staged_bytes(allocated);
         result
     }
 }

@@ -12,19 +12,18 @@ use replication::{History, Id, SyncReply};
 use runtime::executor;
 use runtime::log::notice;
 
+use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::permissions::AccessControl;
-use crate::client::{Clients, HasClients};
-use crate::cluster_node::HasCluster;
-use crate::process::env::{Env, HasEnv};
-use crate::replication::apply::{ApplyHost, Inbound, receive_stream};
+use crate::core::Core;
+use crate::process::env::Env;
+use crate::replication::apply::{Inbound, receive_stream};
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
 use crate::replication::replicas::NODE_CAPABILITY;
-use crate::replication::role::{RoleHost, role_changed};
-use crate::replication::{HasReplication, Link, Replication, Scope, random_id};
+use crate::replication::role::role_changed;
+use crate::replication::{Link, Replication, Scope, random_id};
 use crate::scheduler::INTERVAL;
-use crate::scheduler::tasks::Spawn;
-use crate::storage::{Aof, ExistingKeys, InstallHost, LoadState, RewriteHost, StagedLoad, restart_aof};
+use crate::storage::{Aof, ExistingKeys, LoadState, StagedLoad, restart_aof};
 use crate::tls;
 
 /// Time between two looks whether the master has answered on the bus.
@@ -44,27 +43,12 @@ view! {
         aof: &'a Aof,
         replication: &'a mut Replication,
     }
-    pub trait HasMasterLink { fn master_link(&mut self); }
-}
-
-/// What following a master needs: a task connects, installs the snapshot and applies the first bytes of the stream.
-pub trait LinkHost:
-    Spawn
-    + HasEnv
-    + HasClients
-    + HasCluster
-    + HasReplication
-    + HasMasterLink
-    + ApplyHost
-    + InstallHost
-    + RewriteHost
-    + RoleHost
-{
+    pub fn master_link(&mut self);
 }
 
 /// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
-pub fn reconnect(host: &mut impl LinkHost) {
-    let MasterLink { clients, loading, replication, .. } = host.master_link();
+pub fn reconnect(core: &mut Core) {
+    let MasterLink { clients, loading, replication, .. } = core.master_link();
     replication.close_link(clients);
     if loading.is_loading() {
         return;
@@ -72,61 +56,61 @@ pub fn reconnect(host: &mut impl LinkHost) {
     let Some(upstream) = &mut replication.upstream else { return };
     upstream.source.master.stopped = None;
     let id = upstream.source.id;
-    host.spawn(move |host| run(host, id));
+    core.spawn(move |core| run(core, id));
 }
 
 /// Removes the state of `client` after it has disconnected, if it was a replica or the master. Commands that the master
 /// has sent only in part are discarded.
-pub fn forget_client(host: &mut impl LinkHost, client: &Client) {
-    let MasterLink { env, replication, .. } = host.master_link();
+pub fn forget_client(core: &mut Core, client: &Client) {
+    let MasterLink { env, replication, .. } = core.master_link();
     replication.forget_replica(env, client);
     if client.is_master() {
         replication.inbound = Inbound::default();
         if replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client)) {
             notice!("Connection with primary lost.");
-            reconnect(host);
+            reconnect(core);
         }
     }
 }
 
 /// Tries to connect until it succeeds or the task is replaced.
-async fn run(host: Rc<RefCell<impl LinkHost>>, id: u64) {
-    let task = LinkTask::new(&host, Scope::Core, id);
+async fn run(core: Rc<RefCell<Core>>, id: u64) {
+    let task = LinkTask::new(&core, Scope::Core, id);
     while let Err(ended) = link(&task).await
         && task.goes_on_after(&ended)
     {
         task.pause().await;
-        while matches!(ended, Ended::NoTurn) && host.borrow().env().process().memory().has_second_copy() {
+        while matches!(ended, Ended::NoTurn) && core.borrow().env.process().memory().has_second_copy() {
             executor::sleep(INTERVAL).await;
         }
     }
 }
 
 /// Connects, does the handshake and synchronizes. On success the connection has become a client.
-async fn link<H: LinkHost>(task: &LinkTask<'_, H>) -> Result<(), Ended> {
-    let host = task.host();
-    let tls = host.borrow_mut().master_link().tls.to_master();
+async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
+    let core = task.core();
+    let tls = core.borrow_mut().master_link().tls.to_master();
     let (mut connection, since) = (task.connect(tls, READ_BYTES).await?, Instant::now());
     // The cluster bus must confirm that the address is still that of the master.
-    while !host.borrow().cluster().trusts_master_address(since.elapsed().as_millis() as u64) {
+    while !core.borrow().cluster.trusts_master_address(since.elapsed().as_millis() as u64) {
         task.check_silence()?;
         executor::sleep(PONG_POLL).await;
     }
-    let mut greeting = host.borrow().replication().replica_info(host.borrow().env());
-    greeting.capability = format!("{NODE_CAPABILITY}{}", host.borrow().cluster().my_id());
+    let mut greeting = core.borrow().replication.replica_info(&core.borrow().env);
+    greeting.capability = format!("{NODE_CAPABILITY}{}", core.borrow().cluster.my_id());
     match connection.shake_hands(greeting).await? {
         SyncReply::Continue(id) => {
-            let host = &mut *host.borrow_mut();
-            if host.replication_mut().stream.resume(id) {
-                host.role_switch().disconnect_replicas();
+            let core = &mut *core.borrow_mut();
+            if core.replication.stream.resume(id) {
+                core.role_switch().disconnect_replicas();
             }
         }
         SyncReply::Full { place, payload } => {
-            host.borrow_mut().replication_mut().drop_foreign_history(place.map(|(id, _)| id));
+            core.borrow_mut().replication.drop_foreign_history(place.map(|(id, _)| id));
             // No key is evicted for the second keyspace. Instead, the cores of a process with `maxmemory` take turns.
-            let process = host.borrow().env().process().clone();
-            let has_keys = host.borrow().data().keys().any(|keys| !keys.is_empty());
-            let needs_turn = has_keys && host.borrow().env().config().limits.maxmemory != 0;
+            let process = core.borrow().env.process().clone();
+            let has_keys = core.borrow().data.keys().any(|keys| !keys.is_empty());
+            let needs_turn = has_keys && core.borrow().env.config().limits.maxmemory != 0;
             let turn = needs_turn.then(|| process.memory().begin_second_copy());
             // To wait with the link open could stall the sibling, if the master sends one snapshot to both.
             if let Some(None) = turn {
@@ -136,46 +120,42 @@ async fn link<H: LinkHost>(task: &LinkTask<'_, H>) -> Result<(), Ended> {
             connection.receive_snapshot(payload, |staged| install(task, staged, place)).await?;
         }
     }
-    attach_master(&mut *host.borrow_mut(), task.id(), connection)
+    attach_master(&mut core.borrow_mut(), task.id(), connection)
 }
 
 /// Replaces this node's data with the snapshot. Its own replicas must synchronize again. If the snapshot's
 /// functions cannot be loaded, this fails after the old keys were deleted.
-async fn install(
-    task: &LinkTask<'_, impl LinkHost>,
-    staged: StagedLoad,
-    place: Option<(Id, u64)>,
-) -> Result<(), Ended> {
+async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64)>) -> Result<(), Ended> {
     // Neither the keys nor the code of a suspended script may change under it.
-    if task.host().borrow().in_batch() {
+    if task.core().borrow().in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");
     }
-    while task.host().borrow().in_batch() {
+    while task.core().borrow().in_batch() {
         task.yield_now().await?;
     }
-    let host = &mut *task.host().borrow_mut();
-    let now = host.env().bus_now();
-    host.cluster_mut().load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
-    host.role_switch().disconnect_replicas();
+    let core = &mut *task.core().borrow_mut();
+    let now = core.env.bus_now();
+    core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
+    core.role_switch().disconnect_replicas();
     notice!("PRIMARY <-> REPLICA sync: Flushing old data");
     let stream_db = staged.stream_db();
-    let counts = staged.install(host, ExistingKeys::Replaced).map_err(load_failed)?;
+    let counts = staged.install(core, ExistingKeys::Replaced).map_err(load_failed)?;
     // No file has these keys yet. That there are none must be saved too.
-    host.data_mut().add_dirty(counts.loaded + 1);
-    host.replication_mut().set_stream_db(stream_db);
-    host.cluster_mut().snapshot_received();
-    restart_aof(host);
+    core.data.add_dirty(counts.loaded + 1);
+    core.replication.set_stream_db(stream_db);
+    core.cluster.snapshot_received();
+    restart_aof(core);
     let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
-    host.replication_mut().stream.restart(History::new(id), offset);
+    core.replication.stream.restart(History::new(id), offset);
     Ok(())
 }
 
 /// Turns the connection into a client on the ring.
-fn attach_master<H: LinkHost>(host: &mut H, id: u64, connection: Connection<'_, H>) -> Result<(), Ended> {
+fn attach_master(core: &mut Core, id: u64, connection: Connection<'_>) -> Result<(), Ended> {
     let mut rest = connection.received().to_vec();
     let (socket, secure, unread) = connection.stream.hand_over()?;
     rest.extend_from_slice(&unread);
-    let MasterLink { env, clients, access, aof, replication, .. } = host.master_link();
+    let MasterLink { env, clients, access, aof, replication, .. } = core.master_link();
     let upstream = replication.upstream_of(id).ok_or(Ended::Replaced)?;
     let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
     (upstream.can_resume, upstream.left_behind, upstream.source.socket) = (true, false, None);
@@ -185,11 +165,11 @@ fn attach_master<H: LinkHost>(host: &mut H, id: u64, connection: Connection<'_, 
     if let Some(mut client) = clients.take(session) {
         // After a full synchronization the master sends nothing before this acknowledgement.
         replication.send_ack(env, aof, &mut client);
-        receive_stream(host, &mut client, &rest);
-        host.clients_mut().put(client);
+        receive_stream(core, &mut client, &rest);
+        core.clients.put(client);
     }
-    host.clients_mut().start_receiving(session.index);
-    host.clients_mut().queue_flush(session.index);
-    role_changed(host);
+    core.clients.start_receiving(session.index);
+    core.clients.queue_flush(session.index);
+    role_changed(core);
     Ok(())
 }

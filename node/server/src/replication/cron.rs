@@ -5,10 +5,11 @@ use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::pause::Pause;
+use crate::core::Core;
 use crate::process::env::Env;
-use crate::replication::core_link::{LinkHost, reconnect};
+use crate::replication::core_link::reconnect;
 use crate::replication::feed::write_to_replica;
-use crate::replication::full_sync::{FullSyncHost, begin_due_full_sync};
+use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
 use crate::replication::upstream::{Link, Upstream};
@@ -25,16 +26,16 @@ view! {
         aof: &'a Aof,
         replication: &'a mut Replication,
     }
-    pub trait HasHeartbeat { fn heartbeat(&mut self); }
+    pub fn heartbeat(&mut self);
 }
 
 /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.
-pub fn cron(host: &mut (impl HasHeartbeat + LinkHost + FullSyncHost)) {
-    if let Err(why) = host.heartbeat().check_master_link() {
+pub fn cron(core: &mut Core) {
+    if let Err(why) = core.heartbeat().check_master_link() {
         warning!("{why}");
-        reconnect(host);
+        reconnect(core);
     }
-    let mut heartbeat = host.heartbeat();
+    let mut heartbeat = core.heartbeat();
     let period_s = u64::from(heartbeat.env.config().replication.repl_ping_replica_period);
     let is_ping_due = heartbeat.replication.count_second(period_s);
     for &scope in heartbeat.replication.scopes() {
@@ -44,21 +45,21 @@ pub fn cron(host: &mut (impl HasHeartbeat + LinkHost + FullSyncHost)) {
         heartbeat.free_idle_backlog(scope);
     }
     // Any core may have freed the backlog of the process.
-    host.update_recording();
-    begin_due_full_sync(host, false);
-    let Heartbeat { env, replication, .. } = host.heartbeat();
+    core.update_recording();
+    begin_due_full_sync(core, false);
+    let Heartbeat { env, replication, .. } = core.heartbeat();
     replication.count_good_replicas(env);
 }
 
 /// Aborts a full synchronization if the master has been silent for the node timeout, on this link and on the cluster
 /// bus. The cluster will now fail over that master. Until there is a new one, this node should serve its old data rather
 /// than wait for the rest of the snapshot.
-pub fn abort_lost_full_sync(host: &mut (impl HasHeartbeat + LinkHost)) {
-    if host.heartbeat().is_full_sync_lost() {
+pub fn abort_lost_full_sync(core: &mut Core) {
+    if core.heartbeat().is_full_sync_lost() {
         warning!(
             "The PRIMARY does not respond on the cluster bus either. Aborting the full synchronization."
         );
-        reconnect(host);
+        reconnect(core);
     }
 }
 

@@ -11,11 +11,11 @@ use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::pause::Pause;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
-use crate::propagation::Propagate;
-use crate::replication::full_sync::{FullSyncHost, begin_requested_full_sync};
+use crate::replication::full_sync::begin_requested_full_sync;
 use crate::replication::replicas::ReplicaState;
 use crate::replication::stream::GET_ACK;
 use crate::replication::{Replication, Scope, senders};
@@ -38,7 +38,7 @@ view! {
         pause: &'a Pause,
         replication: &'a mut Replication,
     }
-    pub trait HasReplicaFeed { fn replica_feed(&mut self); }
+    pub fn replica_feed(&mut self);
 }
 
 /// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
@@ -52,22 +52,22 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 
 /// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
 #[inline]
-pub fn push_stream(host: &mut (impl FullSyncHost + HasReplicaFeed + Propagate)) {
-    host.publish_journal();
-    let was_polling = host.replica_feed().replication.is_polling;
-    if was_polling || host.replica_feed().replication.must_serve_replicas() {
-        begin_requested_full_sync(host);
-        host.replica_feed().queue_replicas();
-        if !was_polling && host.replica_feed().replication.is_polling {
-            host.spawn(async |host| {
+pub fn push_stream(core: &mut Core) {
+    core.publish_journal();
+    let was_polling = core.replica_feed().replication.is_polling;
+    if was_polling || core.replica_feed().replication.must_serve_replicas() {
+        begin_requested_full_sync(core);
+        core.replica_feed().queue_replicas();
+        if !was_polling && core.replica_feed().replication.is_polling {
+            core.spawn(async |core| {
                 executor::sleep(senders::POLL).await;
-                let host = &mut *host.borrow_mut();
-                host.replica_feed().replication.is_polling = false;
-                host.replica_feed().replication.serves_process = true;
+                let core = &mut *core.borrow_mut();
+                core.replica_feed().replication.is_polling = false;
+                core.replica_feed().replication.serves_process = true;
             });
         }
     }
-    host.replica_feed().copy_borrowed();
+    core.replica_feed().copy_borrowed();
 }
 
 /// Appends bytes outside the stream to the output of the replica at `index`.

@@ -26,11 +26,12 @@ use store::SlotSet;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::process::env::Env;
 use crate::replication::feed::write_to_replica;
-use crate::replication::process::snapshot::{JoinHost, JoinedSnapshot};
+use crate::replication::process::snapshot::JoinedSnapshot;
 use crate::replication::process::whole_slots_field;
 use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
 use crate::replication::{Replication, Scope, random_id};
@@ -135,19 +136,19 @@ enum Producer {
 
 impl Producer {
     /// The next bytes, and whether they are the last ones.
-    async fn pull(&mut self, host: &RefCell<impl FullSyncHost>) -> Result<(Vec<u8>, bool), SendError> {
+    async fn pull(&mut self, core: &RefCell<Core>) -> Result<(Vec<u8>, bool), SendError> {
         let mut bytes = Vec::new();
         let state = match self {
-            Producer::Core(id) => host.borrow_mut().snapshotter().pull(*id, &mut bytes),
+            Producer::Core(id) => core.borrow_mut().snapshotter().pull(*id, &mut bytes),
             Producer::Process(snapshot) => snapshot.pull(&mut bytes).await,
         };
         if state == Pull::Cancelled { Err(SendError::Cancelled) } else { Ok((bytes, state == Pull::Done)) }
     }
 
     /// Lets other work run between two pulls.
-    async fn pause(&self, host: &RefCell<impl FullSyncHost>) {
+    async fn pause(&self, core: &RefCell<Core>) {
         match self {
-            Producer::Core(id) => pause_after_key(host, *id).await,
+            Producer::Core(id) => pause_after_key(core, *id).await,
             Producer::Process(_) => executor::yield_now().await,
         }
     }
@@ -189,24 +190,19 @@ view! {
         scripting: &'a Scripting,
         replication: &'a mut Replication,
     }
-    pub trait HasFullSyncSender { fn full_sync_sender(&mut self); }
+    pub fn full_sync_sender(&mut self);
 }
 
-/// What a full synchronization needs: it runs as a task.
-pub trait FullSyncHost: JoinHost + HasFullSyncSender {}
-
-impl<H: JoinHost + HasFullSyncSender> FullSyncHost for H {}
-
 /// Begins a snapshot at once if that was asked for.
-pub(super) fn begin_requested_full_sync(host: &mut impl FullSyncHost) {
-    if host.full_sync_sender().replication.full_sync.take_request() {
-        begin_due_full_sync(host, true);
+pub(super) fn begin_requested_full_sync(core: &mut Core) {
+    if core.full_sync_sender().replication.full_sync.take_request() {
+        begin_due_full_sync(core, true);
     }
 }
 
 /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
-pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
-    let FullSyncSender { env, data, scripting, replication, .. } = host.full_sync_sender();
+pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
+    let FullSyncSender { env, data, scripting, replication, .. } = core.full_sync_sender();
     // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
     if replication.full_sync.is_busy() || scripting.is_busy() || data.may_get_slots_back() {
         return;
@@ -217,35 +213,35 @@ pub(super) fn begin_due_full_sync(host: &mut impl FullSyncHost, at_once: bool) {
     };
     let Some(group) = replication.scopes().iter().find_map(due) else { return };
     if group.scope == Scope::Core {
-        let snapshot = host.full_sync_sender().begin_replica_snapshot(&group);
-        return start_transfer(host, group, Producer::Core(snapshot));
+        let snapshot = core.full_sync_sender().begin_replica_snapshot(&group);
+        return start_transfer(core, group, Producer::Core(snapshot));
     }
     // Otherwise the cron tries again.
-    if host.begin_cross_core(true).is_ok() {
-        if host.settle_all_keys() {
-            begin_joined_snapshot(host, group);
+    if core.begin_cross_core(true).is_ok() {
+        if core.settle_all_keys() {
+            begin_joined_snapshot(core, group);
         }
-        host.end_cross_core(false);
+        core.end_cross_core(false);
     }
 }
 
 /// While all cores are held: has them write to the stream of the process from now on, and begins a snapshot of this moment.
-fn begin_joined_snapshot(host: &mut impl FullSyncHost, group: Group) {
+fn begin_joined_snapshot(core: &mut Core, group: Group) {
     // With a single core no transaction has done that.
-    host.publish_journal();
-    let mut aux = host.full_sync_sender().replication.change_process(|shared| {
+    core.publish_journal();
+    let mut aux = core.full_sync_sender().replication.change_process(|shared| {
         shared.ensure_backlog();
         shared.stream.aux_fields()
     });
     aux.push(("aof-base", b"0".to_vec()));
-    host.on_cores(&host.all_cores(), |core| core.update_recording());
-    let snapshot = JoinedSnapshot::begin(host, group.family, group.filter, aux);
-    start_transfer(host, group, Producer::Process(snapshot));
+    core.on_cores(&core.all_cores(), |core| core.update_recording());
+    let snapshot = JoinedSnapshot::begin(core, group.family, group.filter, aux);
+    start_transfer(core, group, Producer::Process(snapshot));
 }
 
-fn start_transfer(host: &mut impl FullSyncHost, group: Group, producer: Producer) {
-    let transfer = host.full_sync_sender().start_full_sync(group);
-    host.spawn(move |host| send_snapshot(host, transfer, producer));
+fn start_transfer(core: &mut Core, group: Group, producer: Producer) {
+    let transfer = core.full_sync_sender().start_full_sync(group);
+    core.spawn(move |core| send_snapshot(core, transfer, producer));
 }
 
 /// Replicas that share a snapshot.
@@ -479,10 +475,10 @@ fn random_mark() -> [u8; MARK_LEN] {
 }
 
 /// Waits until all receivers have room; an error if none is left.
-async fn wait_for_room(host: &RefCell<impl FullSyncHost>, transfer: Transfer) -> Result<(), SendError> {
+async fn wait_for_room(core: &RefCell<Core>, transfer: Transfer) -> Result<(), SendError> {
     poll_fn(|context| {
-        let mut host = host.borrow_mut();
-        let sender = host.full_sync_sender();
+        let mut core = core.borrow_mut();
+        let sender = core.full_sync_sender();
         match sender.has_room(transfer) {
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
@@ -496,65 +492,65 @@ async fn wait_for_room(host: &RefCell<impl FullSyncHost>, transfer: Transfer) ->
     .await
 }
 
-async fn send_snapshot(host: Rc<RefCell<impl FullSyncHost>>, transfer: Transfer, mut producer: Producer) {
+async fn send_snapshot(core: Rc<RefCell<Core>>, transfer: Transfer, mut producer: Producer) {
     let outcome = if transfer.to_sockets {
-        send_from_keys(&host, transfer, &mut producer).await
+        send_from_keys(&core, transfer, &mut producer).await
     } else {
-        let path = host.borrow_mut().full_sync_sender().temporary_path(transfer);
-        let sent = send_from_file(&host, transfer, &mut producer, &path).await;
+        let path = core.borrow_mut().full_sync_sender().temporary_path(transfer);
+        let sent = send_from_file(&core, transfer, &mut producer, &path).await;
         // The file may not exist.
         let _ = executor::remove(&path).await;
         sent
     };
-    let host = &mut *host.borrow_mut();
-    host.full_sync_sender().end_full_sync(transfer, producer, outcome);
+    let core = &mut *core.borrow_mut();
+    core.full_sync_sender().end_full_sync(transfer, producer, outcome);
     // Serve replicas that arrived meanwhile.
-    begin_due_full_sync(host, false);
+    begin_due_full_sync(core, false);
 }
 
 async fn send_from_keys(
-    host: &RefCell<impl FullSyncHost>,
+    core: &RefCell<Core>,
     transfer: Transfer,
     producer: &mut Producer,
 ) -> Result<(), SendError> {
     let send =
-        |bytes: Vec<u8>| host.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
+        |bytes: Vec<u8>| core.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
     let mark = random_mark();
     send(Framing::Marker(mark).header());
     loop {
-        wait_for_room(host, transfer).await?;
-        let (bytes, is_done) = producer.pull(host).await?;
+        wait_for_room(core, transfer).await?;
+        let (bytes, is_done) = producer.pull(core).await?;
         send(bytes);
         if is_done {
             send(mark.to_vec());
             return Ok(());
         }
-        producer.pause(host).await;
+        producer.pause(core).await;
     }
 }
 
 async fn send_from_file(
-    host: &RefCell<impl FullSyncHost>,
+    core: &RefCell<Core>,
     transfer: Transfer,
     producer: &mut Producer,
     path: &Path,
 ) -> Result<(), SendError> {
     let send =
-        |bytes: Vec<u8>| host.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
+        |bytes: Vec<u8>| core.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
     let mut file = File::create(path)?;
     loop {
-        let (bytes, is_done) = producer.pull(host).await?;
+        let (bytes, is_done) = producer.pull(core).await?;
         file.write(bytes).await?;
         if is_done {
             break;
         }
-        producer.pause(host).await;
+        producer.pause(core).await;
     }
     let length = file.position();
     let mut file = File::open(path)?;
     send(Framing::Length(length).header());
     while file.position() < length {
-        wait_for_room(host, transfer).await?;
+        wait_for_room(core, transfer).await?;
         let bytes = file.read(probe::limit(READ_BYTES, 512)).await?;
         if bytes.is_empty() {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());

@@ -4,15 +4,9 @@ use commands::{CommandResult, Error, Origin, error};
 use resp::parse_integer;
 
 use crate::client::call::Call;
-use crate::cluster_node::HasCluster;
-use crate::coordinator::HasCoordinator;
-use crate::process::env::HasEnv;
-use crate::propagation::Propagate;
-use crate::replication::HasReplication;
-use crate::replication::accept::HasSyncAcceptor;
-use crate::replication::info::HasReplicationInfo;
+use crate::core::Core;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
-use crate::replication::waits::{HasWaiter, WAITAOF_WITHOUT_LOG, WaitHost, WaitKind, answer_waits};
+use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
 
@@ -30,18 +24,6 @@ const WAITAOF_ON_REPLICA: Error = Error::new(
 
 const LOCAL_OUT_OF_RANGE: Error = Error::new("ERR value is out of range, value must between 0 and 1");
 
-/// What the commands that change the role of the process need from the ingress.
-pub trait RoleCommandHost: HasEnv + HasCoordinator {
-    /// Has the process follow the standalone server at `address`, or none.
-    fn follow_standalone(&mut self, address: Option<Address>) -> CommandResult;
-
-    /// Makes the process a master, because its own master asks for that.
-    fn take_over(&mut self) -> CommandResult;
-
-    /// Begins to hand the role of master to a replica of the process, or without a `plan` gives that up.
-    fn fail_over(&mut self, plan: Option<FailoverPlan>) -> CommandResult;
-}
-
 /// The host and the port at argument `at`.
 fn address(call: &Call<'_>, at: usize) -> Result<Address, Error> {
     let port = parse_integer(call.args[at + 1]).and_then(|port| u16::try_from(port).ok());
@@ -49,14 +31,14 @@ fn address(call: &Call<'_>, at: usize) -> Result<Address, Error> {
 }
 
 /// REPLICAOF host port | NO ONE: on the ingress only. A node of a cluster is told CLUSTER REPLICATE instead.
-pub fn replicaof(host: &mut impl RoleCommandHost, call: &mut Call<'_>) -> CommandResult {
-    if !host.coordinator().is_open() {
+pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.coordinator.is_open() {
         return Err(NO_REPLICAOF);
     }
     let is_no_one = call.args.is(1, "no") && call.args.is(2, "one");
     let address = if is_no_one { None } else { Some(address(call, 1)?) };
     let (is_failing_over, master) =
-        host.env().process().replication().with(|shared| (shared.failover().is_some(), shared.master()));
+        core.env.process().replication().with(|shared| (shared.failover().is_some(), shared.master()));
     if is_failing_over {
         return Err(Error::new("ERR REPLICAOF not allowed while failing over."));
     }
@@ -64,19 +46,19 @@ pub fn replicaof(host: &mut impl RoleCommandHost, call: &mut Call<'_>) -> Comman
         call.client.reply_mut().simple("OK Already connected to specified master");
         return Ok(());
     }
-    host.follow_standalone(address)?;
+    core.follow_standalone(address)?;
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// FAILOVER [TO host port [FORCE]] [ABORT] [TIMEOUT ms]: on the ingress only. In a cluster, CLUSTER FAILOVER is sent to
 /// the replica instead.
-pub fn failover(host: &mut impl RoleCommandHost, call: &mut Call<'_>) -> CommandResult {
-    if !host.coordinator().is_open() {
+pub fn failover(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.coordinator.is_open() {
         return Err(NO_FAILOVER);
     }
     let is_abort = call.args.len() == 2 && call.args.is(1, "abort");
-    host.fail_over(if is_abort { None } else { Some(failover_plan(call)?) })?;
+    core.fail_over(if is_abort { None } else { Some(failover_plan(call)?) })?;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -102,26 +84,23 @@ fn failover_plan(call: &Call<'_>) -> Result<FailoverPlan, Error> {
 }
 
 /// SYNC, and PSYNC id offset [FAILOVER]
-pub fn sync(
-    host: &mut (impl HasSyncAcceptor + RoleCommandHost + Propagate),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if call.client.is_replica() {
         return Ok(());
     }
     if args.is(3, "failover") && call.client.is_ingress() {
-        host.env().process().replication().with(|shared| shared.check_takeover(args[1]))?;
-        host.take_over()?;
+        core.env.process().replication().with(|shared| shared.check_takeover(args[1]))?;
+        core.take_over()?;
     }
-    host.sync_acceptor().accept(call.client, (args.len() > 1).then(|| (args[1], args[2])))?;
+    core.sync_acceptor().accept(call.client, (args.len() > 1).then(|| (args[1], args[2])))?;
     // The backlog may be new, and must get every write from now on.
-    host.update_recording();
+    core.update_recording();
     Ok(())
 }
 
 /// REPLCONF option value [option value ...]
-pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_>) -> CommandResult {
+pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len().is_multiple_of(2) {
         return Err(error::SYNTAX);
@@ -134,20 +113,20 @@ pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_
             b"ack" => {
                 if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
                     let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
-                    host.sync_acceptor().acknowledge(
+                    core.sync_acceptor().acknowledge(
                         call.client,
                         acked,
                         synced,
                         args.is(args.len() - 2, "synchronous"),
                     );
-                    answer_waits(host);
+                    answer_waits(core);
                 }
                 return Ok(());
             }
             // Only a master sends GETACK, and the stream of a master is executed in `replication::apply`, not
             // here.
             b"getack" => return Ok(()),
-            option => host.sync_acceptor().configure(call.client, option, args[at + 1])?,
+            option => core.sync_acceptor().configure(call.client, option, args[at + 1])?,
         }
     }
     call.client.reply_mut().ok();
@@ -155,93 +134,82 @@ pub fn replconf(host: &mut (impl HasSyncAcceptor + WaitHost), call: &mut Call<'_
 }
 
 /// ROLE
-pub fn role(host: &impl HasReplicationInfo, call: &mut Call<'_>) -> CommandResult {
-    host.replication_info()
+pub fn role(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    core.replication_info()
         .report(call.client.origin() == Origin::Ingress)
         .write_role(call.client.reply_mut());
     Ok(())
 }
 
-/// What it takes to wait for replicas.
-pub trait WaitCommandHost: HasEnv + HasCluster + HasReplication + HasWaiter + Propagate {}
-
-impl<H: HasEnv + HasCluster + HasReplication + HasWaiter + Propagate> WaitCommandHost for H {}
-
 /// WAIT replicas timeout: replies how many replicas have processed all writes of this client.
-pub fn wait(host: &mut impl WaitCommandHost, call: &mut Call<'_>) -> CommandResult {
-    if is_replica(host, call) {
+pub fn wait(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if is_replica(core, call) {
         return Err(WAIT_ON_REPLICA);
     }
     let replicas = call.args.integer(1)?;
-    let timeout_ms = timeout_ms(host, call, 2)?;
-    wait_for(host, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
+    let timeout_ms = timeout_ms(core, call, 2)?;
+    wait_for(core, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
     Ok(())
 }
 
 /// WAITAOF local replicas timeout: replies whether the writes of this client are synced to the local append-only file,
 /// and on how many replicas.
-pub fn waitaof(host: &mut impl WaitCommandHost, call: &mut Call<'_>) -> CommandResult {
+pub fn waitaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let local = call.args.integer(1)?;
     if !(0..=1).contains(&local) {
         return Err(LOCAL_OUT_OF_RANGE);
     }
     let replicas = call.args.integer(2)?;
     let replicas = usize::try_from(replicas).map_err(|_| error::NOT_POSITIVE)?;
-    let timeout_ms = timeout_ms(host, call, 3)?;
-    if is_replica(host, call) {
+    let timeout_ms = timeout_ms(core, call, 3)?;
+    if is_replica(core, call) {
         return Err(WAITAOF_ON_REPLICA);
     }
-    if local > 0 && !host.env().config().persistence.appendonly {
+    if local > 0 && !core.env.config().persistence.appendonly {
         return Err(WAITAOF_WITHOUT_LOG);
     }
-    wait_for(host, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
+    wait_for(core, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
     Ok(())
 }
 
 /// Whether this core runs a part of the command for the ingress, and has no writes to wait for because only its siblings
 /// have slots.
-fn is_bystander(host: &impl HasCluster, call: &Call<'_>) -> bool {
-    let (cluster, myself) = (host.cluster(), host.cluster().myself());
+fn is_bystander(core: &Core, call: &Call<'_>) -> bool {
+    let (cluster, myself) = (&core.cluster, core.cluster.myself());
     let has_keys = myself.is_master() && (!myself.slots.is_empty() || cluster.has_open_slots());
     call.part.is_some() && !has_keys && has_slots(cluster)
 }
 
-fn is_replica(host: &impl WaitCommandHost, call: &Call<'_>) -> bool {
-    let follows = !host.env().config().replication.replicaof.is_empty();
+fn is_replica(core: &Core, call: &Call<'_>) -> bool {
+    let follows = !core.env.config().replication.replicaof.is_empty();
     // A core that was a master while the client was connected may have lost its writes. The client's own core knows since
     // when that is. The others cover a demotion while the command is on its way.
     let since_ms = if call.client.is_internal() {
-        host.env().now_ms().saturating_sub(1000)
+        core.env.now_ms().saturating_sub(1000)
     } else {
         call.client.created_ms()
     };
     let has_lost_writes = call.part.is_some()
-        && host.replication().process.has_demotion_since(since_ms)
-        && has_replica_core(host.cluster());
-    follows || has_lost_writes || host.replication().is_replica() && !is_bystander(host, call)
+        && core.replication.process.has_demotion_since(since_ms)
+        && has_replica_core(&core.cluster);
+    follows || has_lost_writes || core.replication.is_replica() && !is_bystander(core, call)
 }
 
 /// Waits for replicas, except inside a transaction or a script, where nothing may block.
-fn wait_for(
-    host: &mut impl WaitCommandHost,
-    call: &mut Call<'_>,
-    replicas: usize,
-    kind: WaitKind,
-    timeout_ms: u64,
-) {
-    if is_bystander(host, call) {
+fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, kind: WaitKind, timeout_ms: u64) {
+    if is_bystander(core, call) {
         return call.client.reply_mut().null();
     }
-    let may_block = !host.in_batch();
-    host.publish_journal();
-    host.replica_waiter().wait_for(call, replicas, kind, timeout_ms, may_block);
+    let may_block = !core.in_batch();
+    core.publish_journal();
+    core.replica_waiter().wait_for(call, replicas, kind, timeout_ms, may_block);
 }
 
 /// Parses argument `index` as a timeout in milliseconds; 0 means no limit.
-fn timeout_ms(host: &impl WaitCommandHost, call: &Call<'_>, index: usize) -> Result<u64, Error> {
+fn timeout_ms(core: &Core, call: &Call<'_>, index: usize) -> Result<u64, Error> {
     let not_integer = Error::new("ERR timeout is not an integer or out of range");
     let timeout = parse_integer(call.args[index]).ok_or(not_integer)?;
-    if timeout.checked_add_unsigned(host.env().now_ms()).is_none() {
+    if timeout.checked_add_unsigned(core.env.now_ms()).is_none() {
         return Err(Error::new("ERR timeout is out of range"));
     }
     u64::try_from(timeout).map_err(|_| Error::new("ERR timeout is negative"))

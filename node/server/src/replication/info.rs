@@ -17,7 +17,7 @@ view! {
         cluster: &'a Cluster,
         replication: &'a Replication,
     }
-    pub trait HasReplicationInfo { fn replication_info(&self); }
+    pub fn replication_info(&self);
 }
 
 /// What INFO and ROLE tell of a core or of the process.

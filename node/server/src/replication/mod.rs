@@ -49,21 +49,19 @@ mod waits;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use apply::{
-    ApplyHost, ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream,
-};
+pub use apply::{ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
 use base::NodeId;
 use cluster::SlotSet;
 pub use connect::{Connection, Ended, LinkTask};
-pub use core_link::{LinkHost, forget_client, reconnect};
+pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
-pub use feed::{HasReplicaFeed, push_stream, replica_output_limit};
+pub use feed::{push_stream, replica_output_limit};
 use replication::Id;
 pub use role::{follow, unfollow};
 pub use stream::Stream;
-pub use synchronous::{HasConfirmer, confirm_writes};
+pub use synchronous::confirm_writes;
 pub use upstream::{Link, MasterReport};
-pub use waits::{Wait, WaitHost, WaitKind, answer_wait, answer_waits, refuse_wait};
+pub use waits::{Wait, WaitKind, answer_wait, answer_waits, refuse_wait};
 
 use crate::process::env::Env;
 use crate::process::random_u64;
@@ -129,8 +127,6 @@ pub struct Replication {
     /// Number of runs of the replication cron, one per second.
     seconds: u64,
 }
-
-part!(pub trait HasReplication { fn replication / replication_mut -> Replication });
 
 /// A new random replication ID.
 fn random_id() -> Id {

@@ -7,14 +7,13 @@ use replication::{History, Id};
 use runtime::log::notice;
 
 use crate::client::Clients;
-use crate::client::pause::Resume;
 use crate::cluster_node::route::READ_ONLY;
+use crate::core::Core;
 use crate::process::env::Env;
-use crate::propagation::Propagate;
-use crate::replication::core_link::{LinkHost, reconnect};
+use crate::replication::core_link::reconnect;
 use crate::replication::process::Source;
 use crate::replication::upstream::Upstream;
-use crate::replication::waits::{WaitHost, answer_all_waits};
+use crate::replication::waits::answer_all_waits;
 use crate::replication::{Replication, random_id};
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
@@ -31,7 +30,7 @@ view! {
         cluster: &'a mut Cluster,
         replication: &'a mut Replication,
     }
-    pub trait HasRoleSwitch { fn role_switch(&mut self); }
+    pub fn role_switch(&mut self);
 }
 
 impl RoleSwitch<'_> {
@@ -41,20 +40,15 @@ impl RoleSwitch<'_> {
     }
 }
 
-/// What a change of role needs: it decides whether commands are recorded and whether expired keys are deleted.
-pub trait RoleHost: HasRoleSwitch + Propagate + Resume {}
-
-impl<H: HasRoleSwitch + Propagate + Resume> RoleHost for H {}
-
 /// Starts to follow the master at `ip` and `port`. `foreign` means that this node's data belong to another history, so
 /// only a full synchronization is possible.
-pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, foreign: bool) {
-    if !host.replication().is_replica() {
+pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
+    if !core.replication.is_replica() {
         // Clients that are blocked on keys are redirected by `cluster_changed`.
-        answer_all_waits(host);
-        host.replication_mut().break_process_history();
-        if host.replication().offset() > 0 && !host.loading().is_loading() {
-            host.replication().process.note_demotion(host.env().now_ms());
+        answer_all_waits(core);
+        core.replication.break_process_history();
+        if core.replication.offset() > 0 && !core.loading.is_loading() {
+            core.replication.process.note_demotion(core.env.now_ms());
         }
         if !foreign {
             notice!(
@@ -63,7 +57,7 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
             );
         }
     }
-    let RoleSwitch { clients, replication, .. } = host.role_switch();
+    let RoleSwitch { clients, replication, .. } = core.role_switch();
     replication.close_link(clients);
     if foreign {
         // The old ID would outlive the link in a snapshot, or as the second ID after a promotion.
@@ -71,25 +65,25 @@ pub fn follow(host: &mut (impl LinkHost + WaitHost), ip: String, port: u16, fore
     }
     let can_resume = !foreign && replication.upstream.as_ref().is_none_or(|old| old.can_resume);
     replication.upstream = Some(Upstream { source: Source::new((ip, port)), can_resume, left_behind: false });
-    role_changed(host);
-    reconnect(host);
+    role_changed(core);
+    reconnect(core);
 }
 
 /// Stops following a master. This node's stream continues under a new replication ID.
-pub fn unfollow(host: &mut impl RoleHost) {
-    let RoleSwitch { env, clients, replication, .. } = host.role_switch();
+pub fn unfollow(core: &mut Core) {
+    let RoleSwitch { env, clients, replication, .. } = core.role_switch();
     if replication.is_replica() {
         replication.promote(clients, env.now_ms());
         replication.break_process_history();
-        role_changed(host);
+        role_changed(core);
     }
 }
 
 /// Updates everything that depends on being master or replica.
-pub(super) fn role_changed(host: &mut impl RoleHost) {
-    host.update_recording();
-    host.update_expired_keys_mode();
-    let RoleSwitch { cluster, replication, .. } = host.role_switch();
+pub(super) fn role_changed(core: &mut Core) {
+    core.update_recording();
+    core.update_expired_keys_mode();
+    let RoleSwitch { cluster, replication, .. } = core.role_switch();
     cluster.set_replication(replication.facts());
 }
 

@@ -9,7 +9,6 @@ use super::stream::SyncCounts;
 use super::*;
 use crate::core::Core;
 use crate::process::session::SessionId;
-use crate::propagation::Propagate;
 
 /// Commands as they stand in the stream. Their words are separated by spaces.
 fn encode(commands: &[&str]) -> Vec<u8> {
@@ -23,7 +22,7 @@ fn encode(commands: &[&str]) -> Vec<u8> {
 /// Connects a replica that has the whole stream, and returns the index of its client.
 fn add_replica(core: &mut Core) -> u32 {
     core.replication.stream.ensure_backlog();
-    Propagate::update_recording(core);
+    Core::update_recording(core);
     let (replica, id, next) =
         (core.connect(), core.replication.stream.history.id, core.replication.offset() + 1);
     assert_eq!(core.request(replica, &format!("PSYNC {id} {next}")), "+CONTINUE");

@@ -4,11 +4,12 @@ use std::iter;
 
 use base::probe::{self, Mark};
 use cluster::Cluster;
-use commands::{CommandResult, Error, Origin};
+use commands::{Error, Origin};
 use resp::{Reply, Segment};
 
 use crate::client::Clients;
 use crate::client::call::Call;
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
@@ -213,19 +214,7 @@ view! {
         aof: &'a Aof,
         replication: &'a mut Replication,
     }
-    pub trait HasWaiter { fn replica_waiter(&mut self); }
-}
-
-/// What the end of a wait needs from other subjects.
-pub trait WaitHost: HasWaiter {
-    /// Runs CLUSTER SETSLOT with these arguments for `session`, after the replicas have applied it.
-    fn finish_set_slot(&mut self, words: &[String], session: SessionId) -> CommandResult;
-
-    /// Whether a script or a cross-core transaction is between two of its commands.
-    fn is_in_request(&self) -> bool;
-
-    /// Sends this core's part of a reply to the core that has the client's connection.
-    fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply);
+    pub fn replica_waiter(&mut self);
 }
 
 impl Waiter<'_> {
@@ -266,15 +255,15 @@ impl Waiter<'_> {
 }
 
 /// Ends the waits that are satisfied or timed out.
-pub fn answer_waits(host: &mut impl WaitHost) {
-    let waiter = host.replica_waiter();
+pub fn answer_waits(core: &mut Core) {
+    let waiter = core.replica_waiter();
     if waiter.replication.waits.is_empty() {
         return;
     }
     for session in waiter.replication.finished_waits(waiter.env, waiter.cluster, waiter.synced_offset()) {
         // A script or a transaction that has begun would be refused halfway.
-        if !host.is_in_request() || !host.replica_waiter().replication.waits.sets_slot(session) {
-            answer_wait(host, session);
+        if !core.is_in_request() || !core.replica_waiter().replication.waits.sets_slot(session) {
+            answer_wait(core, session);
         } else {
             probe::mark(Mark::ScriptDelaysSetSlot);
         }
@@ -282,41 +271,41 @@ pub fn answer_waits(host: &mut impl WaitHost) {
 }
 
 /// Ends all waits with their present results, because their offsets mean nothing in the stream of a new master.
-pub(super) fn answer_all_waits(host: &mut impl WaitHost) {
-    let waiting: Vec<_> = host.replica_waiter().replication.waits.iter().map(|wait| wait.session).collect();
-    waiting.into_iter().for_each(|session| _ = answer_wait(host, session));
+pub(super) fn answer_all_waits(core: &mut Core) {
+    let waiting: Vec<_> = core.replica_waiter().replication.waits.iter().map(|wait| wait.session).collect();
+    waiting.into_iter().for_each(|session| _ = answer_wait(core, session));
 }
 
 /// Ends the wait of `session` with its present result. Returns whether there was one.
-pub fn answer_wait(host: &mut impl WaitHost, session: SessionId) -> bool {
-    let waiter = host.replica_waiter();
+pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
+    let waiter = core.replica_waiter();
     let Some(wait) = waiter.replication.waits.remove(session) else { return false };
     let progress = waiter.replication.progress(waiter.cluster, &wait, waiter.synced_offset());
     let answer = match &wait.kind {
         _ if wait.is_hopeless(waiter.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
-        WaitKind::SetSlot { words, .. } => host.finish_set_slot(words, session),
+        WaitKind::SetSlot { words, .. } => core.finish_set_slot(words, session),
         WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
     };
-    end_wait(host, &wait, answer.map(|()| progress));
+    end_wait(core, &wait, answer.map(|()| progress));
     true
 }
 
 /// Ends the wait of `session` with an error. Returns whether there was one.
-pub fn refuse_wait(host: &mut impl WaitHost, session: SessionId, error: Error) -> bool {
-    let wait = host.replica_waiter().replication.waits.remove(session);
-    wait.map(|wait| end_wait(host, &wait, Err(error))).is_some()
+pub fn refuse_wait(core: &mut Core, session: SessionId, error: Error) -> bool {
+    let wait = core.replica_waiter().replication.waits.remove(session);
+    wait.map(|wait| end_wait(core, &wait, Err(error))).is_some()
 }
 
-fn end_wait(host: &mut impl WaitHost, wait: &Wait, answer: Result<WaitProgress, Error>) {
-    let (waiter, mut reply) = (host.replica_waiter(), Reply::default());
+fn end_wait(core: &mut Core, wait: &Wait, answer: Result<WaitProgress, Error>) {
+    let (waiter, mut reply) = (core.replica_waiter(), Reply::default());
     match (answer, &wait.kind) {
         (Err(error), _) => waiter.telemetry.reply_error(&mut reply, &error),
         (Ok(_), WaitKind::SetSlot { .. } | WaitKind::MovedKeys) => reply.ok(),
         (Ok(progress), kind) => progress.write(kind, &mut reply),
     }
     match wait.reply_seq {
-        Some(reply_seq) => host.answer_wait_part(wait.session, reply_seq, &reply),
+        Some(reply_seq) => core.answer_wait_part(wait.session, reply_seq, &reply),
         None => waiter.clients.resume_waiter(wait.session, |output| output.append(&reply)),
     }
 }

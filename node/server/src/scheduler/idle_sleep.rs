@@ -10,8 +10,7 @@ use std::time::Duration;
 
 use runtime::executor;
 
-use crate::process::env::HasEnv;
-use crate::scheduler::HasScheduler;
+use crate::core::Core;
 
 /// The sleeping background task.
 #[derive(Default)]
@@ -60,11 +59,11 @@ impl IdleSleep {
 }
 
 /// Sleeps for `time`, or until [`Scheduler::wake_cron`](super::Scheduler::wake_cron).
-pub async fn idle_sleep(host: &RefCell<impl HasEnv + HasScheduler>, time: Duration) {
-    let until_ms = host.borrow().env().bus_now() + time.as_millis() as u64;
-    host.borrow_mut().scheduler_mut().idle_sleep.set_end(until_ms);
+pub async fn idle_sleep(core: &RefCell<Core>, time: Duration) {
+    let until_ms = core.borrow().env.bus_now() + time.as_millis() as u64;
+    core.borrow_mut().scheduler.idle_sleep.set_end(until_ms);
     let mut is_asleep = false;
-    let woken = poll_fn(|context| host.borrow_mut().scheduler_mut().idle_sleep.poll(&mut is_asleep, context));
+    let woken = poll_fn(|context| core.borrow_mut().scheduler.idle_sleep.poll(&mut is_asleep, context));
     executor::with_timeout(time, woken).await;
-    host.borrow_mut().scheduler_mut().idle_sleep.finish();
+    core.borrow_mut().scheduler.idle_sleep.finish();
 }

@@ -8,7 +8,6 @@
 
 pub mod coalesce;
 pub mod idle_sleep;
-pub mod tasks;
 
 use std::mem;
 use std::time::Duration;
@@ -39,8 +38,6 @@ pub struct Scheduler {
     coalescer: Coalescer,
     cron_paused: bool,
 }
-
-part!(pub trait HasScheduler { fn scheduler / scheduler_mut -> Scheduler });
 
 /// What the work of an iteration has asked of the event loop.
 #[derive(Debug, PartialEq, Eq)]

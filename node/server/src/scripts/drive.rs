@@ -9,11 +9,10 @@ use runtime::log::warning;
 use scripting::{Answer, Call, Finished, LogLevel, Step};
 
 use crate::command::Obstacle;
+use crate::core::Core;
 use crate::scripts::nested::{run_nested, script_may_run};
 use crate::scripts::running::Continuation;
-use crate::scripts::{
-    RunScripts, RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript, end_reservation,
-};
+use crate::scripts::{RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript, end_reservation};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
@@ -41,24 +40,18 @@ impl TimeLimit {
 
 /// Runs a script that was started by the command `args`. Writes its reply when it completes, or suspends it after
 /// `busy-reply-threshold`.
-pub fn drive_script(
-    host: &mut impl RunScripts,
-    step: Step,
-    command: CommandRef,
-    args: &Args<'_>,
-    reply: &mut Reply,
-) {
-    let threshold_ms = u64::try_from(host.env().config().limits.busy_reply_threshold).unwrap_or(0);
+pub fn drive_script(core: &mut Core, step: Step, command: CommandRef, args: &Args<'_>, reply: &mut Reply) {
+    let threshold_ms = u64::try_from(core.env.config().limits.busy_reply_threshold).unwrap_or(0);
     let limit_ns = match threshold_ms {
         0 => u64::MAX,
-        _ if host.scripting().running().is_some_and(|running| running.is_confined) => u64::MAX,
+        _ if core.scripting.running().is_some_and(|running| running.is_confined) => u64::MAX,
         ms => ms.saturating_mul(NANOSECONDS_A_MILLISECOND),
     };
-    match run_steps(host, step, TimeLimit::new(limit_ns)) {
-        Ok(finished) => end_script(host, finished, reply),
+    match run_steps(core, step, TimeLimit::new(limit_ns)) {
+        Ok(finished) => end_script(core, finished, reply),
         Err(next) => {
-            log_slow_script(host.scripting());
-            host.scripting_mut().suspend(SuspendedScript {
+            log_slow_script(&core.scripting);
+            core.scripting.suspend(SuspendedScript {
                 next,
                 command,
                 args: (0..args.len()).map(|i| args.to_bytes(i)).collect(),
@@ -70,21 +63,17 @@ pub fn drive_script(
 }
 
 /// Answers steps until the script completes. If the limit expires first, returns how to resume it.
-pub fn run_steps(
-    host: &mut impl RunScripts,
-    mut step: Step,
-    limit: TimeLimit,
-) -> Result<Finished, Continuation> {
+pub fn run_steps(core: &mut Core, mut step: Step, limit: TimeLimit) -> Result<Finished, Continuation> {
     loop {
         let answer = match step {
             Step::Done(finished) => return Ok(finished),
-            Step::Call(call) => answer_call(host, call)?,
-            Step::Permission(call) => Answer::Permission(answer_permission(host, &call)),
+            Step::Call(call) => answer_call(core, call)?,
+            Step::Permission(call) => Answer::Permission(answer_permission(core, &call)),
             Step::Log(level, text) => {
                 log_line(level, &text);
                 Answer::Continue
             }
-            Step::Slice if host.scripting().running().is_some_and(RunningScript::is_killed) => {
+            Step::Slice if core.scripting.running().is_some_and(RunningScript::is_killed) => {
                 warning!("Lua script killed by user with SCRIPT KILL.");
                 Answer::Kill(KILLED)
             }
@@ -93,40 +82,40 @@ pub fn run_steps(
         if limit.is_over() {
             return Err(Continuation::Answer(answer));
         }
-        step = host.scripting_mut().engine.resume(answer);
+        step = core.scripting.engine.resume(answer);
     }
 }
 
-fn answer_call(host: &mut impl RunScripts, mut call: Box<Call>) -> Result<Answer, Continuation> {
-    match run_nested(host, &mut call) {
+fn answer_call(core: &mut Core, mut call: Box<Call>) -> Result<Answer, Continuation> {
+    match run_nested(core, &mut call) {
         Ok(()) => Ok(Answer::Replied(call)),
         Err(Obstacle::Later) => Err(Continuation::Retry(Step::Call(call))),
         Err(Obstacle::State(error) | Obstacle::Route(error)) => {
-            host.script_calls().telemetry.count_error(&error);
+            core.script_calls().telemetry.count_error(&error);
             Ok(Answer::Refused(call, error.as_str().to_owned()))
         }
     }
 }
 
-fn answer_permission(host: &mut impl RunScripts, call: &Call) -> Option<bool> {
+fn answer_permission(core: &mut Core, call: &Call) -> Option<bool> {
     let words = call.words();
     let command = CommandRef::resolve(&Args::new(&words)).ok()?;
-    Some(script_may_run(host, command, &Args::new(&words)))
+    Some(script_may_run(core, command, &Args::new(&words)))
 }
 
 /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
-pub fn end_script(host: &mut impl RunScripts, finished: Finished, reply: &mut Reply) {
-    if host.coordinator().has_all() {
-        let ScriptCalls { telemetry, scripting, .. } = host.script_calls();
+pub fn end_script(core: &mut Core, finished: Finished, reply: &mut Reply) {
+    if core.coordinator.has_all() {
+        let ScriptCalls { telemetry, scripting, .. } = core.script_calls();
         let running = scripting.running().filter(|running| running.is_cross_core);
         running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
     }
-    host.script_calls().telemetry.count_script_errors(&finished.errors, finished.failed);
+    core.script_calls().telemetry.count_script_errors(&finished.errors, finished.failed);
     reply.append(&finished.reply);
-    host.scripting_mut().engine.recycle(finished);
-    host.scripting_mut().finish();
-    host.end_batch();
-    end_reservation(host);
+    core.scripting.engine.recycle(finished);
+    core.scripting.finish();
+    core.end_batch();
+    end_reservation(core);
 }
 
 fn log_slow_script(scripting: &Scripting) {

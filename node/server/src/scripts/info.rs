@@ -10,7 +10,7 @@ view! {
     pub struct ScriptsInfo<'a> {
         scripting: &'a Scripting,
     }
-    pub trait HasScriptsInfo { fn scripts_info(&self); }
+    pub fn scripts_info(&self);
 }
 
 impl ScriptsInfo<'_> {

@@ -6,6 +6,7 @@ use resp::Reply;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::permissions::AccessControl;
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::scripts::Scripting;
 
@@ -16,22 +17,22 @@ view! {
         access: &'a AccessControl,
         scripting: &'a mut Scripting,
     }
-    pub trait HasInternalClient { fn internal_client(&mut self); }
+    pub fn internal_client(&mut self);
 }
 
 /// Calls `run` with the internal client, as the user of `context`. Its output goes to `reply`.
-pub fn with_internal_client<H: HasInternalClient>(
-    host: &mut H,
+pub fn with_internal_client(
+    core: &mut Core,
     reply: &mut Reply,
     context: ExecContext,
-    run: impl FnOnce(&mut H, &mut Client) -> CommandResult,
+    run: impl FnOnce(&mut Core, &mut Client) -> CommandResult,
 ) -> CommandResult {
-    let mut client = host.internal_client().take(context)?;
+    let mut client = core.internal_client().take(context)?;
     std::mem::swap(client.reply_mut(), reply);
-    let outcome = run(host, &mut client);
+    let outcome = run(core, &mut client);
     std::mem::swap(client.reply_mut(), reply);
     client.take_transaction();
-    host.internal_client().give(client);
+    core.internal_client().give(client);
     outcome
 }
 

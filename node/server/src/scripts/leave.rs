@@ -12,9 +12,8 @@ use commands::{Args, CommandResult};
 use runtime::log::warning;
 
 use crate::cluster_node::route::{self, KeySlots};
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::mesh::message::Message;
-use crate::scripts::{HasScripts, RunScripts};
 use crate::telemetry::Way;
 
 /// The most scripts that a core remembers to have left their slots.
@@ -24,73 +23,69 @@ const STRAYS_MAX: usize = 4096;
 const RETRY: Duration = Duration::from_millis(1);
 
 /// Lets transactions use the slot again that was reserved for a script.
-pub fn end_reservation(host: &mut (impl Coordinate + HasScripts)) {
-    if host.scripting_mut().reserved_slot.take().is_some() {
-        host.mesh().gates().reserve(None);
+pub fn end_reservation(core: &mut Core) {
+    if core.scripting.reserved_slot.take().is_some() {
+        core.mesh.gates().reserve(None);
     }
 }
 
 /// Takes the lock if the running script needs that for this command.
 #[inline]
-pub(super) fn follow_command(
-    host: &mut impl RunScripts,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> CommandResult {
-    let Some(slot) = host.scripting().reserved_slot else { return Ok(()) };
+pub(super) fn follow_command(core: &mut Core, command: CommandRef, args: &Args<'_>) -> CommandResult {
+    let Some(slot) = core.scripting.reserved_slot else { return Ok(()) };
     let stays = command.cross_core == CrossCore::Local
         || matches!(command.run, Run::Data(_))
             && route::keys_of(&command, args) == KeySlots::In(slot)
             && !command.has_patterns(args);
-    if stays { Ok(()) } else { leave_slot(host) }
+    if stays { Ok(()) } else { leave_slot(core) }
 }
 
 #[cold]
-fn leave_slot(host: &mut impl RunScripts) -> CommandResult {
+fn leave_slot(core: &mut Core) -> CommandResult {
     probe::mark(Mark::ScriptLeavesSlot);
-    let scripting = host.scripting_mut();
+    let scripting = &mut core.scripting;
     let Some(name) = scripting.running().map(|running| running.name.clone()) else { return Ok(()) };
     if scripting.strays.len() >= STRAYS_MAX {
         scripting.strays.clear();
     }
     scripting.strays.insert(name.clone());
-    if host.env().process().core_count() == 1 {
-        host.resume_cross_core();
-    } else if !host.begin_at_once() {
+    if core.env.process().core_count() == 1 {
+        core.resume_cross_core();
+    } else if !core.begin_at_once() {
         probe::mark(Mark::ScriptIsInterrupted);
         warning!(
             "Script {name} has used a key outside its hash tag, and other requests ran before it could continue."
         );
-        wait_for_lock(host)?;
+        wait_for_lock(core)?;
     }
-    end_reservation(host);
-    host.coordinator_mut().tie_own_log();
-    host.telemetry_mut().count_way(Way::Locked);
-    host.scripting_mut().running.iter_mut().for_each(|running| running.is_cross_core = true);
+    end_reservation(core);
+    core.coordinator.tie_own_log();
+    core.telemetry.count_way(Way::Locked);
+    core.scripting.running.iter_mut().for_each(|running| running.is_cross_core = true);
     Ok(())
 }
 
 /// Waits as if no script were running. The script takes its engine along, and the core gets another.
-fn wait_for_lock(host: &mut impl RunScripts) -> CommandResult {
-    host.end_batch();
-    let (now_ms, state) = (host.env().now_ms(), host.scripting_mut());
+fn wait_for_lock(core: &mut Core) -> CommandResult {
+    core.end_batch();
+    let (now_ms, state) = (core.env.now_ms(), &mut core.scripting);
     let successor = state.successor.take().unwrap_or_else(|| state.engine.successor());
     let engine = mem::replace(&mut state.engine, successor);
     let script =
         (state.running.take(), state.frozen_us.take(), state.reserved_slot.take(), state.request_writes);
     let outcome = loop {
-        let (outcome, process) = (host.begin_cross_core(true), host.env().process());
+        let (outcome, process) = (core.begin_cross_core(true), core.env.process());
         if outcome.is_ok() || process.is_stopping() || process.is_shutdown_requested() {
             break outcome;
         }
-        host.attend_to_coordinator(|_| false);
+        core.attend_to_coordinator(|_| false);
         thread::sleep(RETRY);
     };
-    let state = host.scripting_mut();
+    let state = &mut core.scripting;
     state.successor = Some(mem::replace(&mut state.engine, engine));
     (state.running, state.frozen_us, state.reserved_slot, state.request_writes) = script;
-    host.mesh_mut().send_to_all(|| Message::RetryTransactions);
-    host.env().set_clock(now_ms);
-    host.begin_batch();
+    core.mesh.send_to_all(|| Message::RetryTransactions);
+    core.env.set_clock(now_ms);
+    core.begin_batch();
     outcome
 }

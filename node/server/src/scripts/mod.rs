@@ -51,31 +51,25 @@ use base::Slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::Cluster;
-use commands::table::{CommandRef, ServerCommand};
-use commands::{Args, CommandResult, Error, table};
+use commands::table::CommandRef;
+use commands::{Args, Error, table};
 use config::Config;
-use resp::Reply;
 use runtime::clock::TscInstant;
 use scripting::{Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
-use crate::client::exec_context::ExecContext;
-use crate::client::permissions::{Authorize, HasAccess};
-use crate::command::{Admit, Demand, Obstacle};
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
-use crate::propagation::{Propagate, Propagation};
-use crate::pubsub::monitor::FeedMonitors;
-use crate::scheduler::tasks::Spawn;
+use crate::propagation::Propagation;
 pub use crate::scripts::confined::ScriptKeys;
-pub use crate::scripts::internal_client::{HasInternalClient, with_internal_client};
+pub use crate::scripts::internal_client::with_internal_client;
 pub use crate::scripts::leave::end_reservation;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
-pub use crate::scripts::resume::{DEMOTED, ResumeScripts, end_killed_script, run_slice, set_siblings_busy};
+pub use crate::scripts::resume::{DEMOTED, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
 use crate::telemetry::{CommandRun, Telemetry};
@@ -140,8 +134,6 @@ pub struct Scripting {
     successor: Option<Engine>,
 }
 
-part!(pub trait HasScripts { fn scripting / scripting_mut -> Scripting });
-
 view! {
     /// Routes and counts the commands of scripts.
     pub struct ScriptCalls<'a> {
@@ -152,50 +144,7 @@ view! {
         propagation: &'a Propagation,
         scripting: &'a mut Scripting,
     }
-    pub trait HasScriptCalls { fn script_calls(&mut self); }
-}
-
-/// What it takes to run a script.
-pub trait RunScripts:
-    HasScripts
-    + HasScriptCalls
-    + HasInternalClient
-    + HasAccess
-    + Authorize
-    + Admit
-    + Propagate
-    + Coordinate
-    + FeedMonitors
-{
-    /// Runs a data command on the keys of this core, or in a cross-core transaction on those of any core.
-    fn run_data_for_script(
-        &mut self,
-        reply: &mut Reply,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-    ) -> CommandResult;
-
-    /// Runs a server command, without counting it.
-    fn run_server_command_for_script(
-        &mut self,
-        client: &mut Client,
-        kind: ServerCommand,
-        command: CommandRef,
-        args: &Args<'_>,
-        context: ExecContext,
-    ) -> CommandResult;
-
-    /// In a cross-core transaction: asks the owners of a command's keys whether it may run.
-    fn check_owners(&mut self, demand: Demand, args: &Args<'_>, context: ExecContext)
-    -> Result<(), Obstacle>;
-
-    /// Whether memory is over the limit and nothing can be evicted.
-    fn is_out_of_memory(&self) -> bool;
-
-    /// Whether this core is a replica without a link, beside masters whose keys its clients of the ingress use.
-    fn may_lack_functions(&self) -> bool;
+    pub fn script_calls(&mut self);
 }
 
 impl ScriptCalls<'_> {
@@ -472,18 +421,16 @@ pub enum RestorePolicy {
 
 /// Starts a task that reads or changes keys as they are now. It stands still while a script is suspended, whose
 /// changes are incomplete.
-pub fn spawn_between_scripts<H: Spawn + HasScripts, T>(
-    host: &H,
-    task: impl FnOnce(Rc<RefCell<H>>) -> T + 'static,
-) where
+pub fn spawn_between_scripts<T>(core: &Core, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
+where
     T: Future<Output = ()> + 'static,
 {
-    host.spawn(|host| async move {
-        let mut task = pin!(task(host.clone()));
+    core.spawn(|core| async move {
+        let mut task = pin!(task(core.clone()));
         poll_fn(|context| {
-            if host.borrow().scripting().is_busy() {
+            if core.borrow().scripting.is_busy() {
                 probe::mark(Mark::ScriptDelaysExport);
-                host.borrow_mut().scripting_mut().wake_after_script(context.waker());
+                core.borrow_mut().scripting.wake_after_script(context.waker());
                 return Poll::Pending;
             }
             task.as_mut().poll(context)

@@ -13,10 +13,11 @@ use crate::client::permissions;
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
+use crate::core::Core;
 use crate::keyspace::{KeyReader, presence_of};
 use crate::pubsub::monitor;
 use crate::scripts::leave::follow_command;
-use crate::scripts::{RunScripts, ScriptCalls, with_internal_client};
+use crate::scripts::{ScriptCalls, with_internal_client};
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
 
@@ -39,15 +40,15 @@ const DOWN_READ_ONLY: Error =
 
 /// Runs a command for the script. Its reply, including an error reply, is put in `call`. `Err` means that the
 /// command was rejected before it ran, or has to wait.
-pub fn run_nested(host: &mut impl RunScripts, call: &mut Call) -> Result<(), Obstacle> {
+pub fn run_nested(core: &mut Core, call: &mut Call) -> Result<(), Obstacle> {
     let mut reply = std::mem::take(&mut call.reply);
-    let outcome = run_words(host, &call.words(), call.propagate_to, &mut reply);
+    let outcome = run_words(core, &call.words(), call.propagate_to, &mut reply);
     call.reply = reply;
     outcome
 }
 
 fn run_words(
-    host: &mut impl RunScripts,
+    core: &mut Core,
     words: &[&[u8]],
     targets: PropagateTo,
     reply: &mut resp::Reply,
@@ -56,91 +57,86 @@ fn run_words(
     let command = match CommandRef::resolve(&args) {
         Ok(command) => command,
         Err(error) if error.as_str().starts_with("ERR wrong number of arguments") => {
-            return host.script_calls().refuse(table::find_called(words[0]), WRONG_ARITY);
+            return core.script_calls().refuse(table::find_called(words[0]), WRONG_ARITY);
         }
-        Err(_) => return host.script_calls().refuse(None, UNKNOWN),
+        Err(_) => return core.script_calls().refuse(None, UNKNOWN),
     };
-    let slot = match check_nested(host, command, &args) {
+    let slot = match check_nested(core, command, &args) {
         Ok(slot) => slot,
         // A slow script on the own port of that core has begun after this one, and goes first.
-        Err(error) if error.code() == "BUSY" && host.scripting().must_finish() => {
+        Err(error) if error.code() == "BUSY" && core.scripting.must_finish() => {
             return Err(Obstacle::Later);
         }
-        Err(error) => return host.script_calls().refuse(Some(command), error),
+        Err(error) => return core.script_calls().refuse(Some(command), error),
     };
-    let Some(running) = host.scripting().running() else { return Err(Obstacle::State(DENIED)) };
+    let Some(running) = core.scripting.running() else { return Err(Obstacle::State(DENIED)) };
     let caller = running.caller;
     let context = ExecContext { may_block: false, db: running.db, ..caller.context };
     let mark = reply.mark();
-    let outer = host.set_propagation_targets(targets);
+    let outer = core.set_propagation_targets(targets);
     let outcome = match command.run {
-        Run::Data(_) => host.run_data_for_script(reply, command, &args, slot, context),
-        Run::Server(kind) => run_with_internal_client(host, reply, kind, command, &args, context),
+        Run::Data(_) => core.run_data_for_script(reply, command, &args, slot, context),
+        Run::Server(kind) => run_with_internal_client(core, reply, kind, command, &args, context),
         Run::Container => return Err(Obstacle::State(UNKNOWN)),
     };
-    host.set_propagation_targets(outer);
-    monitor::notify_monitors_of_call(host, context.db, command, &args);
+    core.set_propagation_targets(outer);
+    monitor::notify_monitors_of_call(core, context.db, command, &args);
     if let Err(error) = outcome {
-        host.script_calls().telemetry.fail(reply, mark, &error);
+        core.script_calls().telemetry.fail(reply, mark, &error);
     }
     Ok(())
 }
 
 /// Checks whether the script may run the command, and returns the slot of its keys.
-fn check_nested(
-    host: &mut impl RunScripts,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Result<Option<Slot>, Error> {
+fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result<Option<Slot>, Error> {
     if matches!(command.run, Run::Container) {
         return Err(UNKNOWN);
     }
     if command.has(table::NO_MANDATORY_KEYS)
-        || command.has(table::NOSCRIPT) && !host.scripting().allows_denied_commands
+        || command.has(table::NOSCRIPT) && !core.scripting.allows_denied_commands
     {
         return Err(DENIED);
     }
-    if let Some(running) = host.scripting().running().filter(|running| running.caller.context.user.is_some())
-    {
+    if let Some(running) = core.scripting.running().filter(|running| running.caller.context.user.is_some()) {
         let (session, user, db) = (running.caller.context.session, running.user.clone(), running.db);
-        permissions::permit_in_script(host, session, user, db, command, args)?;
+        permissions::permit_in_script(core, session, user, db, command, args)?;
     }
-    follow_command(host, command, args)?;
-    let Some(running) = host.scripting().running() else { return Err(DENIED) };
+    follow_command(core, command, args)?;
+    let Some(running) = core.scripting.running() else { return Err(DENIED) };
     if running.is_read_only && command.flags & (table::WRITE | table::MAY_REPLICATE) != 0 {
         return Err(READ_ONLY);
     }
     // A script that has written is not interrupted halfway, even if the server's state has changed since.
     let flags = command.flags & !if running.allows_oom { table::DENYOOM } else { 0 };
-    let demand = Demand { flags, may_refuse: !host.scripting().must_finish(), ..Demand::step(command) };
+    let demand = Demand { flags, may_refuse: !core.scripting.must_finish(), ..Demand::step(command) };
     let (context, is_cross_core) =
         (ExecContext { db: running.db, ..running.caller.context }, running.is_cross_core);
     let admitted = if is_cross_core {
-        host.check_owners(demand, args, context)
+        core.check_owners(demand, args, context)
     } else {
-        host.check_owner(demand, false)
+        core.check_owner(demand, false)
     };
     admitted.map_err(|obstacle| match obstacle {
         Obstacle::Route(error) => route_error(command, &error),
         other => other.into_error(),
     })?;
-    let slot = if is_cross_core { None } else { host.script_calls().check_slot(demand, args)? };
+    let slot = if is_cross_core { None } else { core.script_calls().check_slot(demand, args)? };
     if command.has(table::WRITE) {
-        host.scripting_mut().note_write();
+        core.scripting.note_write();
     }
     Ok(slot)
 }
 
 /// Whether the script's user may run the command.
-pub fn script_may_run(host: &impl RunScripts, command: CommandRef, args: &Args<'_>) -> bool {
-    let Some(running) = host.scripting().running() else { return false };
-    running.caller.context.user.is_none_or(|user| host.access().permits_user(user, running.db, command, args))
+pub fn script_may_run(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
+    let Some(running) = core.scripting.running() else { return false };
+    running.caller.context.user.is_none_or(|user| core.access.permits_user(user, running.db, command, args))
 }
 
 /// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
 /// connection.
 fn run_with_internal_client(
-    host: &mut impl RunScripts,
+    core: &mut Core,
     reply: &mut resp::Reply,
     kind: ServerCommand,
     command: CommandRef,
@@ -148,14 +144,14 @@ fn run_with_internal_client(
     context: ExecContext,
 ) -> CommandResult {
     let start = TscInstant::now();
-    let outcome = with_internal_client(host, reply, context, |host, client| {
-        host.run_server_command_for_script(client, kind, command, args, context)?;
-        if let Some(running) = host.scripting_mut().running_mut() {
+    let outcome = with_internal_client(core, reply, context, |core, client| {
+        core.run_server_command_for_script(client, kind, command, args, context)?;
+        if let Some(running) = core.scripting.running_mut() {
             running.db = client.db();
         }
         Ok(())
     });
-    host.script_calls().count(command, args, start, outcome.is_err());
+    core.script_calls().count(command, args, start, outcome.is_err());
     outcome
 }
 

@@ -12,11 +12,11 @@ use config::ParallelScripts;
 use resp::Reply;
 use scripting::{Flags, Function, Script, Step, Text};
 
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
-use crate::scripts::{Caller, HasScripts, Reach, RunScripts, RunningScript, ScriptKind, Scripting};
+use crate::scripts::{Caller, Reach, RunningScript, ScriptKind, Scripting};
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
 
@@ -74,7 +74,7 @@ impl Code {
 /// Runs EVAL, EVALSHA, FCALL or one of their read-only forms for `caller`. On return the script either has
 /// completed and its reply is written, or it is suspended and nothing is written yet.
 pub fn run_script(
-    host: &mut impl RunScripts,
+    core: &mut Core,
     caller: Caller,
     command: CommandRef,
     args: &Args<'_>,
@@ -86,103 +86,94 @@ pub fn run_script(
         Run::Server(ServerCommand::EvalRo | ServerCommand::EvalshaRo) => (ScriptKind::Script, true),
         _ => (ScriptKind::Script, false),
     };
-    if host.scripting().engine.is_running() {
+    if core.scripting.engine.is_running() {
         return Err(DENIED);
     }
     // The ingress has sent it here for what is known of its keys.
     let is_on_slot = caller.context.origin == Origin::Ingress
-        && !host.coordinator().is_open()
+        && !core.coordinator.is_open()
         && (caller.is_confined
-            || host.env().config().ringmaster.ingress_parallel_scripts != ParallelScripts::Yes);
-    if !is_on_slot && !host.coordinator().has_lock() {
+            || core.env.config().ringmaster.ingress_parallel_scripts != ParallelScripts::Yes);
+    if !is_on_slot && !core.coordinator.has_lock() {
         // It may be suspended, with any slot half written.
-        host.close_gate();
+        core.close_gate();
     }
-    let (code, keys) = find_code(host, command, args).map_err(|error| {
-        if error == NO_FUNCTION && host.may_lack_functions() { NO_FUNCTION_YET } else { error }
+    let (code, keys) = find_code(core, command, args).map_err(|error| {
+        if error == NO_FUNCTION && core.may_lack_functions() { NO_FUNCTION_YET } else { error }
     })?;
-    let is_alone = !host.in_batch();
+    let is_alone = !core.in_batch();
     if is_alone {
-        host.scripting_mut().begin_request(false);
+        core.scripting.begin_request(false);
     }
-    check_flags(host, code.flags(), is_read_only, is_on_slot)?;
+    check_flags(core, code.flags(), is_read_only, is_on_slot)?;
     // A cross-core transaction follows its keys, and EXEC has been checked as a whole.
-    let meets_open_slots = host.script_calls().cluster.has_open_slots() && !host.coordinator().is_open();
+    let meets_open_slots = core.script_calls().cluster.has_open_slots() && !core.coordinator.is_open();
     if meets_open_slots && is_alone {
-        Reach::of_command(host, command, args).check_open_slots(host.script_calls().cluster, &[])?;
+        Reach::of_command(core, command, args).check_open_slots(core.script_calls().cluster, &[])?;
     }
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
-    running.is_confined = is_on_slot && host.scripting().reserved_slot.is_none();
-    running.is_cross_core = host.coordinator().is_open();
+    running.is_confined = is_on_slot && core.scripting.reserved_slot.is_none();
+    running.is_cross_core = core.coordinator.is_open();
     let (keys, rest) = args[3..].split_at(keys);
     if meets_open_slots {
         running.routed_keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
     }
-    running.user = caller.context.user.and_then(|user| host.access().users().by_id(user).cloned());
-    host.begin_batch();
+    running.user = caller.context.user.and_then(|user| core.access.users().by_id(user).cloned());
+    core.begin_batch();
     // The clock is frozen at the script's start time, which is later than the start of this event loop iteration.
-    host.env().set_clock(running.started_us / 1000);
-    host.scripting_mut().start(running);
-    let step = host.scripting_mut().begin_script(&code, keys, rest, reply);
-    drive_script(host, step, command, args, reply);
+    core.env.set_clock(running.started_us / 1000);
+    core.scripting.start(running);
+    let step = core.scripting.begin_script(&code, keys, rest, reply);
+    drive_script(core, step, command, args, reply);
     Ok(())
 }
 
 /// The script or function of a call, and the number of its keys.
 pub(super) fn find_code(
-    host: &mut (impl Coordinate + HasScripts),
+    core: &mut Core,
     command: CommandRef,
     args: &Args<'_>,
 ) -> Result<(Code, usize), Error> {
     // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
     if matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo)) {
-        let function = host.scripting().engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
+        let function = core.scripting.engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
         return Ok((Code::Function(function), count_keys(args, BAD_KEYS)?));
     }
     let keys = count_keys(args, commands::error::NOT_INTEGER)?;
-    Ok((Code::Script(find_script(host, command, args)?), keys))
+    Ok((Code::Script(find_script(core, command, args)?), keys))
 }
 
-fn find_script(
-    host: &mut (impl Coordinate + HasScripts),
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Result<Rc<Script>, Error> {
-    let engine = &mut host.scripting_mut().engine;
+fn find_script(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result<Rc<Script>, Error> {
+    let engine = &mut core.scripting.engine;
     if matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)) {
-        return engine.script_of_sha(args[1]).or_else(|| fetch_script(host, args[1])).ok_or(NO_SCRIPT);
+        return engine.script_of_sha(args[1]).or_else(|| fetch_script(core, args[1])).ok_or(NO_SCRIPT);
     }
     engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))
 }
 
 /// Within a cross-core transaction: loads a script that EVAL has brought to another core.
-fn fetch_script(host: &mut (impl Coordinate + HasScripts), sha: &[u8]) -> Option<Rc<Script>> {
-    let cores = host.coordinator().has_lock().then(|| host.claimed_cores())?;
-    let bodies = host.on_cores(&cores, |core| {
-        let script = core.scripting().engine.script_of_sha(sha);
+fn fetch_script(core: &mut Core, sha: &[u8]) -> Option<Rc<Script>> {
+    let cores = core.coordinator.has_lock().then(|| core.claimed_cores())?;
+    let bodies = core.on_cores(&cores, |core| {
+        let script = core.scripting.engine.script_of_sha(sha);
         Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
     });
     let body = bodies.into_iter().map(Parcel::open).fold(None, Option::or)?;
-    host.scripting_mut().engine.load_script(&body, false).ok()
+    core.scripting.engine.load_script(&body, false).ok()
 }
 
 /// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.
-fn check_flags(
-    host: &impl RunScripts,
-    flags: Option<Flags>,
-    is_read_only: bool,
-    is_on_slot: bool,
-) -> CommandResult {
+fn check_flags(core: &Core, flags: Option<Flags>, is_read_only: bool, is_on_slot: bool) -> CommandResult {
     let Some(flags) = flags else { return Ok(()) };
-    if flags.has(Flags::NO_CLUSTER) && !host.coordinator().is_open() && !is_on_slot {
+    if flags.has(Flags::NO_CLUSTER) && !core.coordinator.is_open() && !is_on_slot {
         return Err(NOT_IN_CLUSTER);
     }
     if !flags.has(Flags::NO_WRITES) && is_read_only {
         return Err(WRITES_IN_READ);
     }
     let allows_oom = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
-    if host.is_out_of_memory() && !allows_oom && !host.scripting().must_finish() {
+    if core.is_out_of_memory() && !allows_oom && !core.scripting.must_finish() {
         return Err(NO_MEMORY);
     }
     Ok(())

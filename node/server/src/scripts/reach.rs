@@ -13,8 +13,7 @@ use scripting::Flags;
 
 use crate::client::transaction::Queued;
 use crate::cluster_node::route::TRY_AGAIN;
-use crate::coordinator::Coordinate;
-use crate::scripts::HasScripts;
+use crate::core::Core;
 use crate::scripts::prepare::{Code, find_code};
 use crate::scripts::summary::{Source, Summary, Usage};
 
@@ -44,27 +43,23 @@ pub(super) fn has_tag(key: &[u8]) -> bool {
 }
 
 impl Reach {
-    pub fn of_command(
-        host: &mut (impl Coordinate + HasScripts),
-        command: CommandRef,
-        args: &Args<'_>,
-    ) -> Reach {
-        let mut reach = Reach::of_queue(host, &[]);
-        reach.add(host, command, args);
+    pub fn of_command(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Reach {
+        let mut reach = Reach::of_queue(core, &[]);
+        reach.add(core, command, args);
         reach
     }
 
-    pub fn of_queue(host: &mut (impl Coordinate + HasScripts), queue: &[Queued]) -> Reach {
-        let mut reach = Reach { is_cross_core: host.coordinator().is_open(), ..Reach::default() };
-        queue.iter().for_each(|queued| reach.add(host, queued.command, &Args::new(&queued.words())));
+    pub fn of_queue(core: &mut Core, queue: &[Queued]) -> Reach {
+        let mut reach = Reach { is_cross_core: core.coordinator.is_open(), ..Reach::default() };
+        queue.iter().for_each(|queued| reach.add(core, queued.command, &Args::new(&queued.words())));
         reach
     }
 
-    fn add(&mut self, host: &mut (impl Coordinate + HasScripts), command: CommandRef, args: &Args<'_>) {
+    fn add(&mut self, core: &mut Core, command: CommandRef, args: &Args<'_>) {
         if !command.is_script() {
             self.add_command(command, args);
         // A script that is not found fails before it uses a key.
-        } else if let Ok((code, keys)) = find_code(host, command, args) {
+        } else if let Ok((code, keys)) = find_code(core, command, args) {
             let is_read_only = command.has(table::READONLY) || code.has(Flags::NO_WRITES);
             let (first, (keys, rest)) = (self.accesses.len(), args[3..].split_at(keys));
             self.add_script(&code, keys, rest);

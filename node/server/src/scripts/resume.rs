@@ -7,13 +7,10 @@ use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
 
-use crate::client::log_clients::HasLogClients;
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
-use crate::scripts::{
-    Caller, Demotion, HasScripts, RemainingExec, RunScripts, RunningScript, ScriptKind, SuspendedScript,
-};
+use crate::scripts::{Demotion, RunningScript, ScriptKind, SuspendedScript};
 
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
@@ -23,58 +20,46 @@ pub const DEMOTED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
 );
 
-/// What it takes to bring a suspended script to its end.
-pub trait ResumeScripts: RunScripts + HasLogClients {
-    /// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits.
-    fn complete_request(
-        &mut self,
-        caller: Caller,
-        reply: Reply,
-        rest: Option<RemainingExec>,
-        demotion: Demotion,
-    );
-}
-
 /// Runs a script that was marked to be killed until it has ended.
-pub fn end_killed_script(host: &mut impl ResumeScripts) {
-    while host.scripting().running().is_some_and(RunningScript::is_killed) {
-        run_slice(host);
+pub fn end_killed_script(core: &mut Core) {
+    while core.scripting.running().is_some_and(RunningScript::is_killed) {
+        run_slice(core);
     }
 }
 
 /// Runs the suspended script, if there is one, for one time slice.
-pub fn run_slice(host: &mut impl ResumeScripts) {
-    let Some(suspended) = host.scripting_mut().take_suspended() else { return };
+pub fn run_slice(core: &mut Core) {
+    let Some(suspended) = core.scripting.take_suspended() else { return };
     let SuspendedScript { next, command, args, proto, rest } = *suspended;
-    let Some(&RunningScript { caller, started, started_us, is_cross_core, .. }) = host.scripting().running()
+    let Some(&RunningScript { caller, started, started_us, is_cross_core, .. }) = core.scripting.running()
     else {
         return;
     };
-    debug_assert!(!host.coordinator().is_open(), "no transaction begins while a script is suspended");
+    debug_assert!(!core.coordinator.is_open(), "no transaction begins while a script is suspended");
     if is_cross_core {
-        host.resume_cross_core();
+        core.resume_cross_core();
     }
     // No key expires during a script.
-    let now_ms = host.env().set_clock(started_us / 1000);
+    let now_ms = core.env.set_clock(started_us / 1000);
     let step = match next {
-        Continuation::Answer(answer) => host.scripting_mut().engine.resume(answer),
+        Continuation::Answer(answer) => core.scripting.engine.resume(answer),
         Continuation::Retry(step) => step,
     };
-    let outcome = run_steps(host, step, TimeLimit::new(SLICE.as_nanos() as u64));
-    if !is_cross_core && host.coordinator().is_open() {
+    let outcome = run_steps(core, step, TimeLimit::new(SLICE.as_nanos() as u64));
+    if !is_cross_core && core.coordinator.is_open() {
         // It has left its slot.
-        set_siblings_busy(host, host.scripting().running_kind());
+        set_siblings_busy(core, core.scripting.running_kind());
     }
-    let is_cross_core = host.coordinator().is_open();
+    let is_cross_core = core.coordinator.is_open();
     match outcome {
-        Err(next) => host.scripting_mut().suspend(SuspendedScript { next, command, args, proto, rest }),
+        Err(next) => core.scripting.suspend(SuspendedScript { next, command, args, proto, rest }),
         Ok(finished) => {
             let mut reply = Reply::new(proto);
-            end_script(host, finished, &mut reply);
-            let cores = host.claimed_cores();
-            let demotions = host.on_cores(&cores, |host| host.scripting().demotion);
+            end_script(core, finished, &mut reply);
+            let cores = core.claimed_cores();
+            let demotions = core.on_cores(&cores, |core| core.scripting.demotion);
             let demotion = demotions.into_iter().max().unwrap_or(Demotion::None);
-            let mut calls = host.script_calls();
+            let mut calls = core.script_calls();
             if demotion != Demotion::None {
                 probe::mark(Mark::ScriptOutlivesMaster);
                 calls.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
@@ -83,27 +68,27 @@ pub fn run_slice(host: &mut impl ResumeScripts) {
             let (failed, mark) = (calls.telemetry.take_script_failure(), calls.telemetry.log_mark());
             calls.count(command, &Args::new(&words), started, failed);
             calls.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
-            host.log_clients().set_log_client(caller.context.session, mark);
-            host.complete_request(caller, reply, rest, demotion);
-            if !host.scripting().is_suspended() {
-                host.scripting_mut().demotion = Demotion::None;
+            core.log_clients().set_log_client(caller.context.session, mark);
+            core.complete_request(caller, reply, rest, demotion);
+            if !core.scripting.is_suspended() {
+                core.scripting.demotion = Demotion::None;
             }
         }
     }
-    host.env().set_clock(now_ms);
-    match (is_cross_core, host.scripting().is_suspended()) {
-        (true, true) => host.suspend_cross_core(),
+    core.env.set_clock(now_ms);
+    match (is_cross_core, core.scripting.is_suspended()) {
+        (true, true) => core.suspend_cross_core(),
         (true, false) => {
-            set_siblings_busy(host, None);
-            host.end_resumed_cross_core();
+            set_siblings_busy(core, None);
+            core.end_resumed_cross_core();
         }
         (false, _) => {}
     }
 }
 
 /// Tells the siblings that a script of this core's cross-core transaction is suspended, or has ended.
-pub fn set_siblings_busy(host: &mut (impl Coordinate + HasScripts), script: Option<ScriptKind>) {
-    let mut siblings = host.claimed_cores();
-    siblings.retain(|core| *core != host.env().index());
-    host.on_cores(&siblings, |host| host.scripting_mut().set_suspended_at_sibling(script));
+pub fn set_siblings_busy(core: &mut Core, script: Option<ScriptKind>) {
+    let mut siblings = core.claimed_cores();
+    siblings.retain(|core_index| *core_index != core.env.index());
+    core.on_cores(&siblings, |core| core.scripting.set_suspended_at_sibling(script));
 }

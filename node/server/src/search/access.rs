@@ -9,7 +9,8 @@ use commands::table::{CommandRef, IndexUse, Reach};
 use commands::{Args, Error};
 
 use crate::client::call::Call;
-use crate::search::{UseIndexes, answering_cores};
+use crate::core::Core;
+use crate::search::answering_cores;
 
 /// Checks a command against the indexes of one core.
 pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_>) -> Result<(), Denial> {
@@ -35,15 +36,15 @@ pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_
 }
 
 /// Checks a call on all cores: after a failover, only some may have an index.
-pub fn find_denial(host: &mut impl UseIndexes, call: &Call<'_>) -> Result<Option<Denial>, Error> {
+pub fn find_denial(core: &mut Core, call: &Call<'_>) -> Result<Option<Denial>, Error> {
     if !matches!(call.command.reach, Reach::Index(usage) if usage != IndexUse::Filters)
         || call.client.may_run_everything()
     {
         return Ok(None);
     }
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
-    let cores = answering_cores(host)?;
+    let cores = answering_cores(core)?;
     let answers =
-        host.visit_cores(&cores, |core| check(core.data().indexes(), user, command, &Args::new(words)));
+        core.visit_cores(&cores, |core| check(core.data.indexes(), user, command, &Args::new(words)));
     Ok(answers.into_iter().find_map(Result::err))
 }

@@ -10,12 +10,13 @@ use resp::Reply;
 
 use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
-use crate::command::{Demand, Execute, Obstacle};
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
+use crate::core::Core;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
 use crate::search::upkeep::{Progress, complete};
-use crate::search::{INDEX_DOES_NOT_FIT, UseIndexes, agreed_definition, answering_cores, refusal};
+use crate::search::{INDEX_DOES_NOT_FIT, agreed_definition, answering_cores, refusal};
 
 const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
 
@@ -23,17 +24,17 @@ const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
 const UNKNOWN_INDEX_TO_DROP: Error = Error::new("Unknown Index name");
 
 /// Changes the definitions of this core, and propagates that.
-fn define_here(host: &mut impl UseIndexes, words: &[&[u8]]) -> Result<(), ::search::Error> {
-    host.data_mut().indexes_mut().define(words)?;
-    host.data_mut().add_dirty(1);
+fn define_here(core: &mut Core, words: &[&[u8]]) -> Result<(), ::search::Error> {
+    core.data.indexes_mut().define(words)?;
+    core.data.add_dirty(1);
     // The definitions of the first core are those of the process.
-    host.propagate_unless_internal(words, host.env().index() != 0);
+    core.propagate_unless_internal(words, core.env.index() != 0);
     Ok(())
 }
 
 /// Changes the definitions on each core where that is possible. Fails if that is none.
-fn define_on(host: &mut impl UseIndexes, cores: &[u16], words: &[&[u8]]) -> CommandResult {
-    let outcomes = host.on_cores(cores, |core| {
+fn define_on(core: &mut Core, cores: &[u16], words: &[&[u8]]) -> CommandResult {
+    let outcomes = core.on_cores(cores, |core| {
         let outcome = define_here(core, words);
         Parcel::new(|| outcome.clone())
     });
@@ -42,78 +43,78 @@ fn define_on(host: &mut impl UseIndexes, cores: &[u16], words: &[&[u8]]) -> Comm
 }
 
 /// Whether the command comes from the master or the file of this core alone.
-fn is_replayed_here(host: &impl UseIndexes) -> bool {
-    host.data().is_replaying() && !host.coordinator().is_open()
+fn is_replayed_here(core: &Core) -> bool {
+    core.data.is_replaying() && !core.coordinator.is_open()
 }
 
 /// FT.CREATE, FT.ALTER, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL
-pub fn define(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
+pub fn define(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, name) = (call.args, call.command.name);
-    if is_replayed_here(host) {
-        return define_here(host, args).map_err(refusal).map(|()| call.client.reply_mut().ok());
+    if is_replayed_here(core) {
+        return define_here(core, args).map_err(refusal).map(|()| call.client.reply_mut().ok());
     }
-    if name == "ft.create" && call.client.db() != 0 && !host.data().is_replaying() {
+    if name == "ft.create" && call.client.db() != 0 && !core.data.is_replaying() {
         return Err(Error::new("Cannot create index on db != 0"));
     }
-    let cores = answering_cores(host)?;
+    let cores = answering_cores(core)?;
     if name == "ft.alter" {
-        let old = agreed_definition(host, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
-        if !host.data().is_replaying() {
+        let old = agreed_definition(core, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
+        if !core.data.is_replaying() {
             old.check_alteration(args).map_err(refusal)?;
         }
     }
-    let replaces_remains = name == "ft.create" && agreed_definition(host, &cores, args[1]).is_none();
+    let replaces_remains = name == "ft.create" && agreed_definition(core, &cores, args[1]).is_none();
     if replaces_remains {
         let parsed =
-            if host.data().is_replaying() { Definition::parse(args) } else { Definition::parse_new(args) };
+            if core.data.is_replaying() { Definition::parse(args) } else { Definition::parse_new(args) };
         parsed.map_err(refusal)?;
     }
-    host.begin_batch();
+    core.begin_batch();
     if replaces_remains {
         // It fails unless some cores still have the index.
-        let _ = define_on(host, &cores, &[b"FT.DROPINDEX", args[1]]);
+        let _ = define_on(core, &cores, &[b"FT.DROPINDEX", args[1]]);
     }
-    let outcome = define_on(host, &cores, args);
-    host.end_batch();
+    let outcome = define_on(core, &cores, args);
+    core.end_batch();
     outcome.map(|()| call.client.reply_mut().ok())
 }
 
 /// FT.DROPINDEX index [DD]
-pub fn drop_index(host: &mut (impl UseIndexes + Execute), call: &mut Call<'_>) -> CommandResult {
+pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let deletes_documents = match args.len() {
         2 => false,
         3 if args.is(2, "dd") || args[2].is_empty() => args.is(2, "dd"),
         _ => return Err(Error::text(format!("Unknown argument `{}`", shown(args[args.len() - 1])))),
     };
-    let cores = if is_replayed_here(host) { distinct([host.env().index()]) } else { answering_cores(host)? };
-    host.begin_batch();
-    let deleted = if deletes_documents { delete_documents(host, &cores, call) } else { Ok(()) };
-    let outcome = deleted.and_then(|()| define_on(host, &cores, &args[..2]));
-    host.end_batch();
+    let cores = if is_replayed_here(core) { distinct([core.env.index()]) } else { answering_cores(core)? };
+    core.begin_batch();
+    let deleted = if deletes_documents { delete_documents(core, &cores, call) } else { Ok(()) };
+    let outcome = deleted.and_then(|()| define_on(core, &cores, &args[..2]));
+    core.end_batch();
     outcome.map(|()| call.client.reply_mut().ok())
 }
 
 /// Makes an index agree with the keys of `cores`, however long that takes.
-fn complete_now(host: &mut impl UseIndexes, cores: &[u16], name: &[u8]) -> CommandResult {
-    agreed_definition(host, cores, name).ok_or(UNKNOWN_INDEX_TO_DROP)?;
-    let now_ms = host.env().now_ms();
-    let progress = host.on_cores(cores, |core| complete(core, name, now_ms, || true));
+fn complete_now(core: &mut Core, cores: &[u16], name: &[u8]) -> CommandResult {
+    agreed_definition(core, cores, name).ok_or(UNKNOWN_INDEX_TO_DROP)?;
+    let now_ms = core.env.now_ms();
+    let progress = core.on_cores(cores, |core| complete(core, name, now_ms, || true));
     if progress.contains(&Progress::OutOfMemory) { Err(INDEX_DOES_NOT_FIT) } else { Ok(()) }
 }
 
 /// Deletes the documents of the index.
-fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call: &Call<'_>) -> CommandResult {
+fn delete_documents(core: &mut Core, cores: &[u16], call: &Call<'_>) -> CommandResult {
     let unlink: CommandRef = table::find(b"unlink").expect("the table has UNLINK");
-    let context = ExecContext { db: 0, may_block: false, counts: false, ..host.exec_context(call.client) };
+    let context = ExecContext { db: 0, may_block: false, counts: false, ..core.exec_context(call.client) };
     // A slot that is about to move takes no writes.
-    admit_across_cores(host, Demand::step(call.command), call.args, context).map_err(Obstacle::into_error)?;
-    complete_now(host, cores, call.args[1])?;
+    admit_across_cores(core, Demand::step(call.command), call.args, context).map_err(Obstacle::into_error)?;
+    complete_now(core, cores, call.args[1])?;
     let words: &[&[u8]] = call.args;
-    host.on_cores(cores, |core| {
+    core.on_cores(cores, |core| {
         let mut reply = Reply::default();
         let keys = core
-            .data()
+            .data
             .indexes()
             .get(words[1])
             .map(|index| Vec::from_iter(index.keys().map(|(slot, key)| (slot, key.to_vec()))));
@@ -127,19 +128,19 @@ fn delete_documents(host: &mut (impl UseIndexes + Execute), cores: &[u16], call:
 }
 
 /// FT.INFO index
-pub fn info(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
-    let (name, cores) = (call.args[1], answering_cores(host)?);
-    let definition = agreed_definition(host, &cores, name).ok_or(UNKNOWN_INDEX)?;
+pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (name, cores) = (call.args[1], answering_cores(core)?);
+    let definition = agreed_definition(core, &cores, name).ok_or(UNKNOWN_INDEX)?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
     let is_restricted = !user.may_use_prefixes(&command, call.args, &definition.prefixes, Need::ReadAll);
-    let parts = host.visit_cores(&cores, |core| {
+    let parts = core.visit_cores(&cores, |core| {
         // A small index is complete at once, and keys that have just expired are not counted.
-        let (now_ms, mut steps) = (core.env().now_ms(), 1..INFO_STEPS);
+        let (now_ms, mut steps) = (core.env.now_ms(), 1..INFO_STEPS);
         complete(core, name, now_ms, || steps.next().is_some());
         let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key);
         let may_read = is_restricted.then_some::<KeyFilter<'_>>(&may_read);
         let summary = core
-            .data_mut()
+            .data
             .update_indexes(now_ms, |indexes, keys| Some(Summary::of(indexes.get(name)?, keys, may_read)));
         Parcel::new(|| summary.clone())
     });
@@ -153,28 +154,28 @@ pub fn info(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
 const INFO_STEPS: usize = 128;
 
 /// FT._LIST
-pub fn list(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
-    let cores = answering_cores(host)?;
-    let names = host.visit_core(cores[0], |core| {
-        Parcel::new(|| Vec::from_iter(core.data().indexes().names().map(<[u8]>::to_vec)))
+pub fn list(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let cores = answering_cores(core)?;
+    let names = core.visit_core(cores[0], |core| {
+        Parcel::new(|| Vec::from_iter(core.data.indexes().names().map(<[u8]>::to_vec)))
     });
     let mut names = names.open();
     let may_see = |prefixes: &[Vec<u8>]| {
         call.client.user().may_use_prefixes(&call.command, call.args, prefixes, Need::ReadSome)
     };
-    names.retain(|name| agreed_definition(host, &cores, name).is_some_and(|index| may_see(&index.prefixes)));
+    names.retain(|name| agreed_definition(core, &cores, name).is_some_and(|index| may_see(&index.prefixes)));
     write_set(names.into_iter().collect(), call.client.reply_mut());
     Ok(())
 }
 
 /// FT.TAGVALS index field
-pub fn tag_values(host: &mut impl UseIndexes, call: &mut Call<'_>) -> CommandResult {
-    let cores = answering_cores(host)?;
-    complete_now(host, &cores, call.args[1])?;
+pub fn tag_values(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let cores = answering_cores(core)?;
+    complete_now(core, &cores, call.args[1])?;
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
-    let parts = host.on_cores(&cores, |core| {
+    let parts = core.on_cores(&cores, |core| {
         let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key);
-        let index = core.data().indexes().get(words[1]);
+        let index = core.data.indexes().get(words[1]);
         Parcel::new(|| index.map(|index| index.tags(words[2], &may_read)))
     });
     let parts = Vec::from_iter(parts.into_iter().filter_map(Parcel::open));

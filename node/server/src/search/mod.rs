@@ -21,10 +21,8 @@ use cluster::Cluster;
 use commands::Error;
 pub use upkeep::keep_up;
 
-use crate::cluster_node::HasCluster;
 use crate::coordinator::Cores;
-use crate::eviction::EvictionHost;
-use crate::ingress::LocateKeys;
+use crate::core::Core;
 use crate::mesh::sized_message::Parcel;
 
 const NEEDS_ALL_SLOTS: Error = Error::new(
@@ -36,11 +34,6 @@ const NEEDS_INGRESS: Error =
 
 const INDEX_DOES_NOT_FIT: Error =
     Error::new("OOM the index cannot be completed when used memory > 'maxmemory'.");
-
-/// What it takes to use the indexes of all cores.
-pub trait UseIndexes: LocateKeys + HasCluster + EvictionHost {}
-
-impl<H: LocateKeys + HasCluster + EvictionHost> UseIndexes for H {}
 
 fn refusal(error: ::search::Error) -> Error {
     Error::text(error.0)
@@ -62,17 +55,17 @@ fn slots_answered(cluster: &Cluster) -> Option<usize> {
 ///
 /// # Errors
 /// They are not all keys of the cluster.
-fn answering_cores(host: &mut impl UseIndexes) -> Result<Cores, Error> {
-    let cores = host.all_cores();
-    if cores.len() > 1 && !host.coordinator().has_all() {
+fn answering_cores(core: &mut Core) -> Result<Cores, Error> {
+    let cores = core.all_cores();
+    if cores.len() > 1 && !core.coordinator.has_all() {
         return Err(NEEDS_INGRESS);
     }
     // Settling wakes the threads of all cores, which costs more than a small search.
-    if host.visit_cores(&cores, |core| core.data().may_get_slots_back()).contains(&true) {
-        host.settle_moving_slots(&cores);
+    if core.visit_cores(&cores, |core| core.data.may_get_slots_back()).contains(&true) {
+        core.settle_moving_slots(&cores);
     }
-    let answers = host
-        .visit_cores(&cores, |core| (slots_answered(core.cluster()), core.cluster().has_keys_of_process()));
+    let answers =
+        core.visit_cores(&cores, |core| (slots_answered(&core.cluster), core.cluster.has_keys_of_process()));
     if answers.iter().map(|(slots, _)| *slots).sum::<Option<usize>>().is_none_or(|slots| slots < SLOT_COUNT) {
         return Err(NEEDS_ALL_SLOTS);
     }
@@ -81,19 +74,17 @@ fn answering_cores(host: &mut impl UseIndexes) -> Result<Cores, Error> {
 
 /// The definition of the index with this name or alias, if all `cores` have the same. A failover or a FLUSHALL of one
 /// core may have left it on only some. It counts as missing then, so that its application creates it again.
-fn agreed_definition(host: &mut impl UseIndexes, cores: &[u16], name: &[u8]) -> Option<Arc<Definition>> {
-    let definition = match cores.contains(&host.env().index()) {
-        true => host.data().indexes().get(name)?.definition().clone(),
+fn agreed_definition(core: &mut Core, cores: &[u16], name: &[u8]) -> Option<Arc<Definition>> {
+    let definition = match cores.contains(&core.env.index()) {
+        true => core.data.indexes().get(name)?.definition().clone(),
         false => {
-            let command = host.visit_core(cores[0], |core| {
-                Parcel::new(|| {
-                    core.data().indexes().get(name).map(|index| index.definition().command.clone())
-                })
+            let command = core.visit_core(cores[0], |core| {
+                Parcel::new(|| core.data.indexes().get(name).map(|index| index.definition().command.clone()))
             });
             Arc::new(Definition::parse(&command.open()?).ok()?)
         }
     };
     let is_same = |index: &Index| index.definition().command == definition.command;
-    let answers = host.visit_cores(cores, |core| core.data().indexes().get(name).is_some_and(is_same));
+    let answers = core.visit_cores(cores, |core| core.data.indexes().get(name).is_some_and(is_same));
     answers.iter().all(|is_same| *is_same).then_some(definition)
 }

@@ -21,15 +21,13 @@ use smallvec::SmallVec;
 
 use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
-use crate::command::{Demand, Execute, Obstacle};
+use crate::command::{Demand, Obstacle};
 use crate::coordinator::Cores;
-use crate::eviction::HasEviction;
+use crate::core::Core;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
-use crate::process::env::HasEnv;
-use crate::scheduler::tasks::Spawn;
 use crate::search::upkeep::{Progress, complete};
-use crate::search::{INDEX_DOES_NOT_FIT, UseIndexes, agreed_definition, answering_cores, refusal};
+use crate::search::{INDEX_DOES_NOT_FIT, agreed_definition, answering_cores, refusal};
 
 /// How long the cores work in one slice, in nanoseconds.
 const SLICE_NS: u64 = 500_000;
@@ -44,15 +42,6 @@ const RETRY: Duration = Duration::from_millis(1);
 
 const TOO_LARGE: Error = Error::new(::search::OUT_OF_MEMORY);
 
-/// What it takes to run a search.
-pub trait RunSearches: UseIndexes + Execute + Spawn {
-    /// Whether the client of a search is still there.
-    fn awaits_search(&self, context: ExecContext) -> bool;
-
-    /// Ends the open cross-core transaction, and sends the reply of a search that has paused.
-    fn answer_search(&mut self, context: ExecContext, reply: &Reply);
-}
-
 /// What tells that keys have moved to or from a core, or that the index was replaced.
 #[derive(Clone, Copy, PartialEq)]
 struct Stamp {
@@ -65,9 +54,9 @@ struct Stamp {
 type Stamps = SmallVec<[Stamp; 4]>;
 
 impl Stamp {
-    fn of(core: &impl UseIndexes) -> Stamp {
-        let (slots, moves_keys) = (core.cluster().myself().slots.len(), core.cluster().has_open_slots());
-        Stamp { generation: core.data().indexes().generation(), slots, moves_keys }
+    fn of(core: &Core) -> Stamp {
+        let (slots, moves_keys) = (core.cluster.myself().slots.len(), core.cluster.has_open_slots());
+        Stamp { generation: core.data.indexes().generation(), slots, moves_keys }
     }
 }
 
@@ -101,8 +90,8 @@ fn timer(ns: Option<u64>) -> impl FnMut() -> bool {
 }
 
 /// FT.SEARCH, FT.AGGREGATE
-pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResult {
-    let (command, user, context) = (call.command, call.client.user().clone(), host.exec_context(call.client));
+pub fn search(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (command, user, context) = (call.command, call.client.user().clone(), core.exec_context(call.client));
     let mut search = RunningSearch {
         command,
         user,
@@ -111,29 +100,23 @@ pub fn search<H: RunSearches>(host: &mut H, call: &mut Call<'_>) -> CommandResul
         restarts: 0,
         start: TscInstant::now(),
     };
-    if search.slice(host, call.args, call.may_block, call.client.reply_mut())? {
+    if search.slice(core, call.args, call.may_block, call.client.reply_mut())? {
         return Ok(());
     }
     probe::mark(Mark::SearchPauses);
     call.client.block();
     let (words, reply) =
         (Vec::from_iter(call.args.iter().map(|word| word.to_vec())), Reply::new(call.client.proto()));
-    host.spawn(move |host| async move {
+    core.spawn(move |core| async move {
         let words = Vec::from_iter(words.iter().map(Vec::as_slice));
-        search.finish(&host, &Args::new(&words), context, reply).await
+        search.finish(&core, &Args::new(&words), context, reply).await
     });
     Ok(())
 }
 
 impl RunningSearch {
     /// Runs the further slices, and replies.
-    async fn finish(
-        mut self,
-        host: &RefCell<impl RunSearches>,
-        args: &Args<'_>,
-        context: ExecContext,
-        mut reply: Reply,
-    ) {
+    async fn finish(mut self, core: &RefCell<Core>, args: &Args<'_>, context: ExecContext, mut reply: Reply) {
         let mut is_held_back = false;
         loop {
             if is_held_back {
@@ -141,89 +124,89 @@ impl RunningSearch {
             } else {
                 executor::yield_now().await
             }
-            let host = &mut *host.borrow_mut();
-            if !host.awaits_search(context) {
-                return self.end(host);
+            let core = &mut *core.borrow_mut();
+            if !core.awaits_search(context) {
+                return self.end(core);
             }
-            is_held_back = host.begin_cross_core(true).is_err();
+            is_held_back = core.begin_cross_core(true).is_err();
             if is_held_back {
                 continue;
             }
             let start = TscInstant::now();
             let outcome = match admit_across_cores(
-                host,
+                core,
                 Demand::request(self.command, self.command.flags),
                 args,
                 context,
             ) {
-                Ok(()) => self.slice(host, args, true, &mut reply),
+                Ok(()) => self.slice(core, args, true, &mut reply),
                 Err(Obstacle::Later) => Ok(false).inspect(|_| is_held_back = true),
                 Err(obstacle) => Err(obstacle.into_error()),
             };
-            host.telemetry_mut().add_run_time(self.command, start.elapsed_ns());
+            core.telemetry.add_run_time(self.command, start.elapsed_ns());
             if let Err(error) = &outcome {
-                host.telemetry_mut().reply_error(&mut reply, error);
+                core.telemetry.reply_error(&mut reply, error);
             }
             match outcome {
-                Ok(false) => host.end_cross_core(true),
+                Ok(false) => core.end_cross_core(true),
                 _ => {
-                    self.end(host);
-                    return host.answer_search(context, &reply);
+                    self.end(core);
+                    return core.answer_search(context, &reply);
                 }
             }
         }
     }
 
     /// Keeps the memory of the attempt from causing evictions. Returns whether there is room for it.
-    fn exempt_memory(&mut self, host: &mut (impl HasEnv + HasEviction)) -> bool {
+    fn exempt_memory(&mut self, core: &mut Core) -> bool {
         let bytes = self.attempt.as_ref().map_or(0, |attempt| attempt.bytes.max(0) as u64);
-        let limit = host.env().config().limits.maxmemory;
-        host.eviction_mut().note_search_bytes(std::mem::replace(&mut self.exempt_bytes, bytes), bytes);
-        limit == 0 || host.eviction().search_bytes() <= limit
+        let limit = core.env.config().limits.maxmemory;
+        core.eviction.note_search_bytes(std::mem::replace(&mut self.exempt_bytes, bytes), bytes);
+        limit == 0 || core.eviction.search_bytes() <= limit
     }
 
-    fn end(&mut self, host: &mut (impl HasEnv + HasEviction)) {
+    fn end(&mut self, core: &mut Core) {
         self.attempt = None;
-        self.exempt_memory(host);
+        self.exempt_memory(core);
     }
 
     /// Within a cross-core transaction: works for one slice, or to the end unless it `may_pause`. Returns whether it has
     /// written the reply.
     fn slice(
         &mut self,
-        host: &mut impl UseIndexes,
+        core: &mut Core,
         args: &Args<'_>,
         may_pause: bool,
         reply: &mut Reply,
     ) -> Result<bool, Error> {
-        let outcome = match self.work(host, args, may_pause, reply) {
-            Ok(false) if self.exempt_memory(host) => return Ok(false),
+        let outcome = match self.work(core, args, may_pause, reply) {
+            Ok(false) if self.exempt_memory(core) => return Ok(false),
             Ok(false) => Err(TOO_LARGE),
             outcome => outcome,
         };
-        self.end(host);
+        self.end(core);
         outcome
     }
 
     fn work(
         &mut self,
-        host: &mut impl UseIndexes,
+        core: &mut Core,
         args: &Args<'_>,
         may_pause: bool,
         reply: &mut Reply,
     ) -> Result<bool, Error> {
-        let (cores, name, slice_ns) = (answering_cores(host)?, args[1], may_pause.then_some(SLICE_NS));
+        let (cores, name, slice_ns) = (answering_cores(core)?, args[1], may_pause.then_some(SLICE_NS));
         let missing = || Error::text(format!("{}: no such index", shown(name)));
-        let definition = agreed_definition(host, &cores, name).ok_or_else(missing)?;
+        let definition = agreed_definition(core, &cores, name).ok_or_else(missing)?;
         let timeout_ms = self.attempt.as_ref().map_or(0, |attempt| attempt.request.timeout_ms);
         if timeout_ms > 0 && self.start.elapsed_ns() / 1_000_000 >= timeout_ms {
             return Err(Error::new("Timeout limit was reached"));
         }
-        let now_ms = host.env().now_ms();
-        if !complete_indexes(host, &cores, name, now_ms, slice_ns)? {
+        let now_ms = core.env.now_ms();
+        if !complete_indexes(core, &cores, name, now_ms, slice_ns)? {
             return Ok(false);
         }
-        let stamps = Stamps::from_iter(host.visit_cores(&cores, |core| Stamp::of(core)));
+        let stamps = Stamps::from_iter(core.visit_cores(&cores, |core| Stamp::of(core)));
         let moves_keys = stamps.iter().any(|stamp| stamp.moves_keys);
         if self
             .attempt
@@ -234,19 +217,19 @@ impl RunningSearch {
             self.restarts += 1;
         }
         let asker = Asker { user: &self.user, command: self.command, words: args, now_ms };
-        let maxmemory = host.env().config().limits.maxmemory as usize;
+        let maxmemory = core.env.config().limits.maxmemory as usize;
         let held_before = allocator::held_bytes();
         let attempt = match &mut self.attempt {
             Some(attempt) => attempt,
             none => none.insert(asker.begin(
-                host,
+                core,
                 Request::parse(&definition, args, maxmemory).map_err(refusal)?,
                 cores,
                 stamps,
             )?),
         };
         let slice_ns = slice_ns.filter(|_| self.restarts < RESTARTS_MAX);
-        while !asker.run(host, attempt, slice_ns)? {
+        while !asker.run(core, attempt, slice_ns)? {
             if slice_ns.is_some() {
                 attempt.bytes += allocator::held_bytes() - held_before;
                 return Ok(false);
@@ -260,15 +243,15 @@ impl RunningSearch {
 
 /// Makes the index agree with the keys on all `cores`. Returns false if that takes longer than a slice.
 fn complete_indexes(
-    host: &mut impl UseIndexes,
+    core: &mut Core,
     cores: &[u16],
     name: &[u8],
     now_ms: u64,
     slice_ns: Option<u64>,
 ) -> Result<bool, Error> {
-    let mut progress = host.visit_cores(cores, |core| complete(core, name, now_ms, timer(Some(VISIT_NS))));
+    let mut progress = core.visit_cores(cores, |core| complete(core, name, now_ms, timer(Some(VISIT_NS))));
     if progress.contains(&Progress::Paused) {
-        progress = host.on_cores(cores, |core| complete(core, name, now_ms, timer(slice_ns)));
+        progress = core.on_cores(cores, |core| complete(core, name, now_ms, timer(slice_ns)));
     }
     match progress.contains(&Progress::OutOfMemory) {
         true => Err(INDEX_DOES_NOT_FIT),
@@ -286,31 +269,26 @@ struct Asker<'a> {
 
 impl Asker<'_> {
     /// Runs `work` on the index of a core. What it allocates counts on the client's core.
-    fn in_scope<R>(
-        &self,
-        core: &impl UseIndexes,
-        request: &Request,
-        work: impl Fn(Scope<'_>) -> R,
-    ) -> Parcel<R> {
+    fn in_scope<R>(&self, core: &Core, request: &Request, work: impl Fn(Scope<'_>) -> R) -> Parcel<R> {
         let args = &Args::new(self.words);
         let may_read = |key: &[u8]| self.user.may_use_unnamed_key(&self.command, args, key);
         let is_restricted =
             !self.user.may_use_prefixes(&self.command, args, &request.definition().prefixes, Need::ReadAll);
-        let index = core.data().indexes().get(self.words[1]).expect("all cores have agreed on the index");
-        let keys = core.data().keys().of(0).expect("the index has just read these keys");
+        let index = core.data.indexes().get(self.words[1]).expect("all cores have agreed on the index");
+        let keys = core.data.keys().of(0).expect("the index has just read these keys");
         let may_read = is_restricted.then_some::<&dyn Fn(&[u8]) -> bool>(&may_read);
         Parcel::new(|| work(Scope { request, index, keys, now_ms: self.now_ms, may_read }))
     }
 
     fn begin(
         &self,
-        host: &mut impl UseIndexes,
+        core: &mut Core,
         request: Request,
         cores: Cores,
         stamps: Stamps,
     ) -> Result<Attempt, Error> {
         let (mut jobs, mut statistics) = (Vec::new(), Statistics::default());
-        let begun = host.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin));
+        let begun = core.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin));
         for begun in Vec::from_iter(begun.into_iter().map(Parcel::open)) {
             let (job, own) = begun.map_err(refusal)?;
             jobs.push(Mutex::new(job));
@@ -320,25 +298,20 @@ impl Asker<'_> {
     }
 
     /// Returns whether the reply can be written.
-    fn run<H: UseIndexes>(
-        &self,
-        host: &mut H,
-        attempt: &mut Attempt,
-        slice_ns: Option<u64>,
-    ) -> Result<bool, Error> {
+    fn run(&self, core: &mut Core, attempt: &mut Attempt, slice_ns: Option<u64>) -> Result<bool, Error> {
         let Attempt { request, cores, jobs, statistics, results, .. } = attempt;
         let job = |core: u16| {
             let at = cores.iter().position(|one| *one == core).expect("jobs run on these cores");
             jobs[at].lock().unwrap_or_else(PoisonError::into_inner)
         };
-        let work = |core: &mut H, ns: Option<u64>| {
-            let index = core.env().index();
+        let work = |core: &mut Core, ns: Option<u64>| {
+            let index = core.env.index();
             self.in_scope(core, request, |scope| job(index).run(scope, statistics, &mut timer(ns)))
         };
         let busy = || Cores::from_iter(cores.iter().copied().filter(|core| !job(*core).is_done()));
         if !results.is_behind() {
-            let mut outcomes = host.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
-            outcomes.extend(host.on_cores(&busy(), |core| work(core, slice_ns)));
+            let mut outcomes = core.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
+            outcomes.extend(core.on_cores(&busy(), |core| work(core, slice_ns)));
             Vec::from_iter(outcomes.into_iter().map(Parcel::open))
                 .into_iter()
                 .collect::<Result<(), _>>()

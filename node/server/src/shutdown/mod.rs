@@ -35,145 +35,125 @@ use config::shutdown as flag;
 use runtime::log::{notice, warning};
 pub use signals::{block_signals, wait_for_shutdown};
 pub use state::{CoreShutdown, Shutdown, abort};
-use state::{HasShutdown, Plan, Step};
-use steps::{Action, HasSteps};
+use state::{Plan, Step};
+use steps::Action;
 
-use crate::client::HasClients;
-use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
-use crate::mesh::HasMesh;
-use crate::mesh::gates::RunPieces;
-use crate::migration::{AbortHost, cancel_migration};
-use crate::process::env::HasEnv;
-use crate::scheduler::HasScheduler;
-use crate::storage::{AofState, HasAof, HasRewriter, SaveHost, Scope, cancel_save, save_despite_running};
+use crate::client::pause::{PauseReason, PauseScope};
+use crate::core::Core;
+use crate::migration::cancel_migration;
+use crate::storage::{AofState, Scope, cancel_save, save_despite_running};
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
 const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
 
-/// What it takes to pause writes for a shutdown, and to serve again if it is cancelled.
-pub trait PauseHost:
-    HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume + RunPieces
-{
-}
-
-impl<H: HasShutdown + HasSteps + HasAof + HasClients + HasPause + HasScheduler + Resume + RunPieces> PauseHost
-    for H
-{
-}
-
-/// What it takes to store the data for the last time.
-pub trait StoreHost: HasSteps + HasAof + HasRewriter + SaveHost {}
-
-impl<H: HasSteps + HasAof + HasRewriter + SaveHost> StoreHost for H {}
-
 /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
 #[inline]
-pub fn advance(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
-    if host.shutdown().is_in_progress(host.env()) {
-        take_step(host);
+pub fn advance(core: &mut Core) {
+    if core.shutdown.is_in_progress(&core.env) {
+        take_step(core);
     }
 }
 
-fn take_step(host: &mut (impl PauseHost + StoreHost + AbortHost + HasMesh)) {
-    let requested = host.env().process().shutdown().requested();
+fn take_step(core: &mut Core) {
+    let requested = core.env.process().shutdown().requested();
     if requested.is_some() {
-        cancel_imports(host);
+        cancel_imports(core);
     }
-    match host.steps().advance(requested) {
+    match core.steps().advance(requested) {
         None => {}
-        Some(Action::Cancel) => cancel(host),
-        Some(Action::PauseWrites(plan)) => pause_writes(host, plan),
+        Some(Action::Cancel) => cancel(core),
+        Some(Action::PauseWrites(plan)) => pause_writes(core, plan),
         Some(Action::Store(plan)) => {
-            let is_stored = host.steps().may_exit(plan) && store_aof(host, plan);
-            let saves = is_stored && host.steps().saves_at_end(plan);
+            let is_stored = core.steps().may_exit(plan) && store_aof(core, plan);
+            let saves = is_stored && core.steps().saves_at_end(plan);
             if saves {
-                host.saves_mut().schedule();
+                core.saves.schedule();
             }
             if is_stored || plan.has(flag::FORCE) {
-                host.steps().report_stored(plan);
+                core.steps().report_stored(plan);
             }
             if !saves {
-                host.steps().report_ready(plan, is_stored);
+                core.steps().report_ready(plan, is_stored);
             }
         }
         Some(Action::Save(plan)) => {
-            let is_due = host.saves().is_scheduled() || host.saves().is_running();
-            if !is_due || host.busy_script_error().is_none() {
-                let is_saved = !is_due || save_final_snapshot(host);
-                host.steps().report_ready(plan, is_saved);
+            let is_due = core.saves.is_scheduled() || core.saves.is_running();
+            if !is_due || core.busy_script_error().is_none() {
+                let is_saved = !is_due || save_final_snapshot(core);
+                core.steps().report_ready(plan, is_saved);
             }
         }
         Some(Action::SaveAgain(plan)) => {
-            let has_snapshot = save_final_snapshot(host);
-            host.shutdown_mut().enter(Step::Ready { plan, has_snapshot });
+            let has_snapshot = save_final_snapshot(core);
+            core.shutdown.enter(Step::Ready { plan, has_snapshot });
         }
     }
     // A shutdown can be cancelled before this core has taken any step.
-    for session in host.shutdown_mut().take_cancelled_waiters(requested.map(|(attempt, _)| attempt)) {
+    for session in core.shutdown.take_cancelled_waiters(requested.map(|(attempt, _)| attempt)) {
         probe::mark(Mark::ShutdownGetsError);
-        host.clients_mut().resume_waiter(session, |reply| reply.error(FAILED.as_str()));
+        core.clients.resume_waiter(session, |reply| reply.error(FAILED.as_str()));
     }
 }
 
 /// Cancels the imports, whose sources keep their slots then. A sibling ends its exports itself before it pauses.
-fn cancel_imports(host: &mut (impl AbortHost + HasMesh + HasShutdown)) {
-    let have_all_paused = host.shutdown().have_all_paused();
-    let imports = host.migration().running_imports();
-    let cancelled = imports.filter(|(_, source)| have_all_paused || host.mesh().core_of(*source).is_none());
+fn cancel_imports(core: &mut Core) {
+    let have_all_paused = core.shutdown.have_all_paused();
+    let imports = core.migration.running_imports();
+    let cancelled = imports.filter(|(_, source)| have_all_paused || core.mesh.core_of(*source).is_none());
     for name in cancelled.map(|(name, _)| name).collect::<Vec<NodeId>>() {
         probe::mark(Mark::ShutdownCancelsImport);
-        cancel_migration(host, name);
+        cancel_migration(core, name);
     }
 }
 
 /// Pauses writes, and tells the other cores.
-fn pause_writes(host: &mut (impl PauseHost + HasEnv), plan: Plan) {
-    host.close_gate();
-    host.steps().ask_lagging_replicas(plan);
-    let now_ms = host.env().now_ms();
-    host.pause_mut().start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);
-    host.update_expired_keys_mode();
-    host.steps().report_paused(plan);
+fn pause_writes(core: &mut Core, plan: Plan) {
+    core.close_gate();
+    core.steps().ask_lagging_replicas(plan);
+    let now_ms = core.env.now_ms();
+    core.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);
+    core.update_expired_keys_mode();
+    core.steps().report_paused(plan);
 }
 
 /// Cancels the shutdown: clients are served again.
-fn cancel(host: &mut (impl PauseHost + HasEnv)) {
+fn cancel(core: &mut Core) {
     probe::mark(Mark::ShutdownIsCancelled);
-    host.steps().stay();
-    let home = host.env().folder();
-    host.aof_mut().schedule_missing_base(&home);
-    host.pause_mut().stop(PauseReason::Shutdown);
-    host.update_expired_keys_mode();
-    host.resume_paused();
-    host.scheduler_mut().keep_awake();
+    core.steps().stay();
+    let home = core.env.folder();
+    core.aof.schedule_missing_base(&home);
+    core.pause.stop(PauseReason::Shutdown);
+    core.update_expired_keys_mode();
+    core.resume_paused();
+    core.scheduler.keep_awake();
 }
 
 /// Syncs the AOF. Returns whether no write would be lost.
-fn store_aof(host: &mut impl StoreHost, plan: Plan) -> bool {
-    let is_moving = host.aof().is_moving_to(&host.env().folder());
-    if (host.aof().state() == AofState::WaitingForBase || is_moving) && !plan.has(flag::FORCE) {
+fn store_aof(core: &mut Core, plan: Plan) -> bool {
+    let is_moving = core.aof.is_moving_to(&core.env.folder());
+    if (core.aof.state() == AofState::WaitingForBase || is_moving) && !plan.has(flag::FORCE) {
         warning!("Writing initial AOF, can't exit.");
         return false;
     }
-    if host.aof().needs_rewrite() && !plan.has(flag::FORCE) {
+    if core.aof.needs_rewrite() && !plan.has(flag::FORCE) {
         warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
         return false;
     }
-    host.rewriter().cancel();
+    core.rewriter().cancel();
     // A save that is running is not needed any more.
-    let _ = cancel_save(host, Scope::Core);
-    host.aof_mut().finish();
-    if host.aof().has_error() && !plan.has(flag::FORCE) {
+    let _ = cancel_save(core, Scope::Core);
+    core.aof.finish();
+    if core.aof.has_error() && !plan.has(flag::FORCE) {
         warning!("The AOF lacks writes that were acknowledged, can't exit.");
         return false;
     }
     true
 }
 
-fn save_final_snapshot(host: &mut impl SaveHost) -> bool {
+fn save_final_snapshot(core: &mut Core) -> bool {
     notice!("Saving the final RDB snapshot before exiting.");
-    let saved = save_despite_running(host, Scope::Changed);
-    if saved.is_err() && !host.env().process().is_stopping() {
+    let saved = save_despite_running(core, Scope::Changed);
+    if saved.is_err() && !core.env.process().is_stopping() {
         warning!("Error trying to save the DB, can't exit.");
     }
     saved.is_ok()

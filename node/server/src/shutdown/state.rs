@@ -166,8 +166,6 @@ pub struct CoreShutdown {
     waiting: Vec<(SessionId, u64)>,
 }
 
-part!(pub trait HasShutdown { fn shutdown / shutdown_mut -> CoreShutdown });
-
 /// SHUTDOWN ABORT: cancels the shutdown.
 ///
 /// # Errors

@@ -30,7 +30,7 @@ view! {
         migration: &'a mut Migration,
         shutdown: &'a mut CoreShutdown,
     }
-    pub trait HasSteps { fn steps(&mut self); }
+    pub fn steps(&mut self);
 }
 
 /// What must be done for the next step.

@@ -6,12 +6,12 @@ use commands::{CommandResult, Error};
 use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
-use crate::migration::{AbortHost, fail_slot_migrations};
-use crate::propagation::Propagate;
-use crate::storage::aof::load::{AofLoadHost, reload_aof};
+use crate::core::Core;
+use crate::migration::fail_slot_migrations;
+use crate::storage::aof::load::reload_aof;
 use crate::storage::load_options::ExistingKeys;
-use crate::storage::rdb::load::{HasRdbReader, reload_rdb_file};
-use crate::storage::{HasAof, InstallHost, SaveHost, Scope, save_despite_running};
+use crate::storage::rdb::load::reload_rdb_file;
+use crate::storage::{Scope, save_despite_running};
 
 const NOT_LOADED: Error = Error::new("ERR Error trying to load the AOF files, check server logs");
 
@@ -24,10 +24,7 @@ const WOULD_LOSE: Error = Error::new(
 const BAD_OPTION: Error = Error::new("ERR DEBUG RELOAD only supports the MERGE, NOFLUSH and NOSAVE options.");
 
 /// DEBUG RELOAD [MERGE] [NOFLUSH] [NOSAVE]
-pub fn reload(
-    host: &mut (impl InstallHost + HasRdbReader + SaveHost + AbortHost),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (mut save, mut flush, mut merge) = (true, true, false);
     for index in 2..call.args.len() {
         match () {
@@ -37,7 +34,7 @@ pub fn reload(
             () => return Err(BAD_OPTION),
         }
     }
-    if !save && host.env().config().ringmaster.synchronous_replication {
+    if !save && core.env.config().ringmaster.synchronous_replication {
         return Err(WOULD_LOSE);
     }
     let present = match (flush, merge) {
@@ -45,12 +42,12 @@ pub fn reload(
         (false, true) => ExistingKeys::Merged,
         (false, false) => ExistingKeys::Kept,
     };
-    fail_slot_migrations(host);
+    fail_slot_migrations(core);
     // The coordinator of a transaction runs its part first, and has saved the cores that it holds.
-    if save && !host.coordinator().is_held() {
-        save_despite_running(host, Scope::Core)?;
+    if save && !core.coordinator.is_held() {
+        save_despite_running(core, Scope::Core)?;
     }
-    reload_rdb_file(host, present).map_err(|sentence| {
+    reload_rdb_file(core, present).map_err(|sentence| {
         warning!("{sentence}");
         NOT_RELOADED
     })?;
@@ -60,9 +57,9 @@ pub fn reload(
 }
 
 /// DEBUG LOADAOF
-pub fn load_aof(host: &mut (impl AofLoadHost + Propagate + AbortHost), call: &mut Call<'_>) -> CommandResult {
-    fail_slot_migrations(host);
-    reload_aof(host).map_err(|sentence| {
+pub fn load_aof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    fail_slot_migrations(core);
+    reload_aof(core).map_err(|sentence| {
         warning!("{sentence}");
         NOT_LOADED
     })?;
@@ -72,9 +69,9 @@ pub fn load_aof(host: &mut (impl AofLoadHost + Propagate + AbortHost), call: &mu
 }
 
 /// DEBUG AOF-FLUSH-SLEEP microseconds
-pub fn flush_sleep(host: &mut impl HasAof, call: &mut Call<'_>) -> CommandResult {
+pub fn flush_sleep(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let us = call.args.integer(2)?;
-    host.aof_mut().set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
+    core.aof.set_write_delay(Duration::from_micros(us.max(0).unsigned_abs()));
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -3,10 +3,10 @@
 use commands::{CommandResult, Origin, error};
 
 use crate::client::call::Call;
+use crate::core::Core;
 use crate::storage::aof::rewrite::request_aof_rewrite;
 use crate::storage::rdb::save_state::IN_PROGRESS;
 use crate::storage::rdb::saves::{Scope, begin_requested_save, cancel_save, save_now};
-use crate::storage::{HasSaves, RewriteHost, SaveHost};
 
 /// On the ingress a save is for all cores, even for those that have not changed.
 fn scope_of(call: &Call<'_>) -> Scope {
@@ -14,8 +14,8 @@ fn scope_of(call: &Call<'_>) -> Scope {
 }
 
 /// SAVE
-pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
-    save_now(host, scope_of(call))?;
+pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    save_now(core, scope_of(call))?;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -24,38 +24,38 @@ pub fn save(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
 /// difference.
 ///
 /// Inside a transaction or a script the keys are in an intermediate state, so the save starts after it.
-pub fn bgsave(host: &mut impl SaveHost, call: &mut Call<'_>) -> CommandResult {
+pub fn bgsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (scope, reply) = (scope_of(call), call.client.reply_mut());
     match call.args.len() {
         1 => {}
         2 if call.args.is(1, "schedule") => {}
         2 if call.args.is(1, "cancel") => {
-            reply.simple(cancel_save(host, scope)?);
+            reply.simple(cancel_save(core, scope)?);
             return Ok(());
         }
         _ => return Err(error::SYNTAX),
     }
-    if host.in_batch() {
-        if host.saves().is_requested() {
+    if core.in_batch() {
+        if core.saves.is_requested() {
             return Err(IN_PROGRESS);
         }
-        host.saves_mut().schedule();
+        core.saves.schedule();
         reply.simple("Background saving scheduled");
     } else {
-        begin_requested_save(host, scope)?;
+        begin_requested_save(core, scope)?;
         reply.simple("Background saving started");
     }
     Ok(())
 }
 
 /// BGREWRITEAOF
-pub fn bgrewriteaof(host: &mut impl RewriteHost, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().simple(request_aof_rewrite(host)?);
+pub fn bgrewriteaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().simple(request_aof_rewrite(core)?);
     Ok(())
 }
 
 /// LASTSAVE: unix seconds.
-pub fn lastsave(host: &mut impl HasSaves, call: &mut Call<'_>) -> CommandResult {
-    call.client.reply_mut().integer(host.saves().results().last_s as i64);
+pub fn lastsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    call.client.reply_mut().integer(core.saves.results().last_s as i64);
     Ok(())
 }

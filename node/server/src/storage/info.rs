@@ -17,7 +17,7 @@ view! {
         aof: &'a Aof,
         replication: &'a Replication,
     }
-    pub trait HasStorageInfo { fn storage_info(&self); }
+    pub fn storage_info(&self);
 }
 
 impl StorageInfo<'_> {

@@ -85,8 +85,6 @@ pub struct LoadState {
     pub(super) last_load: KeyCounts,
 }
 
-part!(pub trait HasLoadState { fn loading / loading_mut -> LoadState });
-
 impl LoadState {
     /// Whether the core is loading its files.
     #[inline]

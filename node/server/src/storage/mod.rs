@@ -31,20 +31,18 @@ mod streams;
 mod tests;
 
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
-pub use load_progress::{HasLoadState, LOADING, LoadState, Loading, shows_old_data};
+pub use load_progress::{LOADING, LoadState, Loading, shows_old_data};
 pub use recovery::recover_files;
-pub use snapshots::{HasSnapshotter, Snapshotter, slots_where};
-pub use staged_load::{InstallHost, StagedLoad, StagedPart};
-pub use startup::{StartupHost, load_data};
+pub use snapshots::{Snapshotter, slots_where};
+pub use staged_load::{StagedLoad, StagedPart};
+pub use startup::load_data;
 pub use streams::read_whole;
 
 pub use self::aof::barrier::secure_aofs;
-pub use self::aof::rewrite::{
-    HasRewriter, RewriteHost, begin_due_aof_rewrite, replace_aofs, restart_aof, retry_aof, set_aof_enabled,
-};
-pub use self::aof::{Aof, HasAof, State as AofState};
+pub use self::aof::rewrite::{begin_due_aof_rewrite, replace_aofs, restart_aof, retry_aof, set_aof_enabled};
+pub use self::aof::{Aof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
-pub use self::rdb::gather::{GatherHost, reconcile_slots};
-pub use self::rdb::ownership::{HasSlotFiles, is_in_process};
-pub use self::rdb::save_state::{HasSaves, Saves};
-pub use self::rdb::saves::{SaveHost, Scope, cancel_save, save_despite_running, save_if_due};
+pub use self::rdb::gather::reconcile_slots;
+pub use self::rdb::ownership::is_in_process;
+pub use self::rdb::save_state::Saves;
+pub use self::rdb::saves::{Scope, cancel_save, save_despite_running, save_if_due};

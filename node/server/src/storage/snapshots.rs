@@ -43,7 +43,7 @@ view! {
         data: &'a mut Data,
         scheduler: &'a mut Scheduler,
     }
-    pub trait HasSnapshotter { fn snapshotter(&mut self); }
+    pub fn snapshotter(&mut self);
 }
 
 impl Snapshotter<'_> {

@@ -18,22 +18,17 @@ use runtime::allocator;
 use runtime::log::notice;
 use store::{Databases, DbIndex, SlotTable};
 
-use crate::keyspace::{ChangeKeys, Data, flush_all};
-use crate::process::env::{Env, HasEnv};
+use crate::core::Core;
+use crate::keyspace::{Data, flush_all};
+use crate::process::env::Env;
 use crate::process::settings::rdb_family;
-use crate::scripts::{HasScripts, RestorePolicy};
-use crate::storage::HasLoadState;
+use crate::scripts::RestorePolicy;
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
 
 /// Maximum number of empty keys to log by name.
 const EMPTY_KEYS_NAMED: u64 = 10;
-
-/// What it takes to replace the keys and the functions of a core with those of a snapshot.
-pub trait InstallHost: HasEnv + HasLoadState + HasScripts + ChangeKeys {}
-
-impl<H: HasEnv + HasLoadState + HasScripts + ChangeKeys> InstallHost for H {}
 
 /// A snapshot being loaded.
 pub struct StagedLoad {
@@ -75,16 +70,16 @@ pub struct StagedPart {
 
 impl StagedPart {
     /// Replaces the keys and the functions of the core. See [`StagedLoad::install`].
-    pub fn install(self, host: &mut impl InstallHost) -> Result<KeyCounts, String> {
+    pub fn install(self, core: &mut Core) -> Result<KeyCounts, String> {
         allocator::add_held_bytes(self.bytes);
-        let mut staged = StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep);
+        let mut staged = StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep);
         (staged.functions, staged.indexes, staged.origin) = (self.functions, self.indexes, self.origin);
         for (db, slot, table) in self.tables {
             staged.counts.loaded += table.len() as u64;
             staged.keys.select(db);
             staged.keys.put_slot(slot, table);
         }
-        staged.install(host, ExistingKeys::Replaced)
+        staged.install(core, ExistingKeys::Replaced)
     }
 }
 
@@ -302,14 +297,10 @@ impl StagedLoad {
     ///
     /// # Errors
     /// Why it cannot be installed, as part of a sentence. Nothing was changed then.
-    pub fn install(
-        mut self,
-        host: &mut impl InstallHost,
-        present: ExistingKeys,
-    ) -> Result<KeyCounts, String> {
+    pub fn install(mut self, core: &mut Core, present: ExistingKeys) -> Result<KeyCounts, String> {
         for (db, keys) in self.keys.each().filter(|_| present == ExistingKeys::Kept) {
             let clash =
-                keys.iter().find(|(slot, entry)| host.data().keys().get_in(db, *slot, entry.key()).is_some());
+                keys.iter().find(|(slot, entry)| core.data.keys().get_in(db, *slot, entry.key()).is_some());
             if let Some((_, entry)) = clash {
                 return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
             }
@@ -322,23 +313,23 @@ impl StagedLoad {
             ExistingKeys::Kept => RestorePolicy::Append,
             ExistingKeys::Merged => RestorePolicy::Replace,
         };
-        host.scripting_mut()
+        core.scripting
             .load_function_libraries(&self.functions, policy)
             .map_err(|why| format!("a library of functions cannot be loaded: {why}"))?;
         // Nothing can fail from here on.
-        let family = rdb_family(host.env().config(), self.origin);
-        host.data_mut().set_family(family);
+        let family = rdb_family(core.env.config(), self.origin);
+        core.data.set_family(family);
         if present == ExistingKeys::Replaced {
-            flush_all(host);
+            flush_all(core);
         }
         for command in &self.indexes {
             // It fails only for an index that the core has already, which stays.
-            let _ = host.data_mut().indexes_mut().define(command);
+            let _ = core.data.indexes_mut().define(command);
         }
-        self.move_keys(host.data_mut(), true);
+        self.move_keys(&mut core.data, true);
         // Watched keys that did not exist before have changed, too.
-        host.key_writer().break_watches(|_| true);
-        host.loading_mut().last_load = self.counts;
+        core.key_writer().break_watches(|_| true);
+        core.loading.last_load = self.counts;
         Ok(self.counts)
     }
 

@@ -3,24 +3,16 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use replication::Id;
 use runtime::executor;
-use store::DbIndex;
 
+use crate::core::Core;
 use crate::process::fatal;
-use crate::storage::aof::load::{AofLoadHost, load_aof};
+use crate::storage::aof::load::load_aof;
 use crate::storage::aof::rewrite::request_aof_rewrite;
 use crate::storage::folders::DataFiles;
-use crate::storage::rdb::gather::{GatherHost, gather_slots, wait_for_siblings};
+use crate::storage::rdb::gather::{gather_slots, wait_for_siblings};
 use crate::storage::rdb::load::read_file;
-use crate::storage::{ExistingKeys, HasSaves, RewriteHost, rdb_file};
-
-/// What it takes to load files of either kind.
-pub trait StartupHost: AofLoadHost + GatherHost + RewriteHost + HasSaves {
-    /// Tells replication which database the stream had selected when the loaded RDB file was saved, and its ID and
-    /// offset if the file has them.
-    fn restore_loaded_position(&mut self, db: DbIndex, position: Option<(Id, u64)>);
-}
+use crate::storage::{ExistingKeys, rdb_file};
 
 /// What a core has found at its start.
 pub struct Loaded {
@@ -31,49 +23,49 @@ pub struct Loaded {
 }
 
 /// Loads the AOF if it is on and there is one, and otherwise the RDB file. Ends the process if a file cannot be used.
-pub async fn load_data(host: &RefCell<impl StartupHost>) -> Loaded {
-    let files = DataFiles::of(host.borrow().env().config(), &host.borrow().env().folder());
-    let appendonly = host.borrow().env().config().persistence.appendonly;
+pub async fn load_data(core: &RefCell<Core>) -> Loaded {
+    let files = DataFiles::of(core.borrow().env.config(), &core.borrow().env.folder());
+    let appendonly = core.borrow().env.config().persistence.appendonly;
     let reads_aof = appendonly && files.aof().is_some();
     // The rings of the cores come first: a storage thread needs locked memory too, but can do without.
-    wait_for_siblings(host).await;
+    wait_for_siblings(core).await;
     if reads_aof {
-        load_aof(host).await.unwrap_or_else(|sentence| fatal(&sentence));
+        load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
     } else {
-        load_rdb_file(host).await;
+        load_rdb_file(core).await;
     }
-    let author = host.borrow().aof().author.clone();
-    let gathered = gather_slots(host, author).await;
+    let author = core.borrow().aof.author.clone();
+    let gathered = gather_slots(core, author).await;
     // A new one begins with the keys of the RDB files.
-    if appendonly && host.borrow_mut().rewriter().open_aof().is_err() {
+    if appendonly && core.borrow_mut().rewriter().open_aof().is_err() {
         fatal("Can't open the append-only file. See the errors above.");
     }
     let had_files = reads_aof || files.dump.exists();
-    wait_for_siblings(host).await;
-    host.borrow_mut().aof_mut().note_evidence();
-    if reads_aof && (gathered.has_new_keys || gathered.is_adopted) || host.borrow().aof().needs_rewrite() {
-        rewrite_aof(host).await;
+    wait_for_siblings(core).await;
+    core.borrow_mut().aof.note_evidence();
+    if reads_aof && (gathered.has_new_keys || gathered.is_adopted) || core.borrow().aof.needs_rewrite() {
+        rewrite_aof(core).await;
     }
-    wait_for_siblings(host).await;
-    gathered.leave_out_given_slots(&mut *host.borrow_mut());
-    let is_outdated = appendonly && host.borrow_mut().aof_mut().check_outdated();
+    wait_for_siblings(core).await;
+    gathered.leave_out_given_slots(&mut core.borrow_mut());
+    let is_outdated = appendonly && core.borrow_mut().aof.check_outdated();
     Loaded { had_files, is_current: reads_aof && !is_outdated }
 }
 
 /// Writes the keys to the AOF. A failure is logged, and the file that they came from is kept.
-async fn rewrite_aof(host: &RefCell<impl RewriteHost>) {
-    let _ = request_aof_rewrite(&mut *host.borrow_mut());
-    while host.borrow().aof().rewrites().is_running() {
+async fn rewrite_aof(core: &RefCell<Core>) {
+    let _ = request_aof_rewrite(&mut core.borrow_mut());
+    while core.borrow().aof.rewrites().is_running() {
         executor::sleep(Duration::from_millis(1)).await;
     }
 }
 
-async fn load_rdb_file(host: &RefCell<impl StartupHost>) {
-    host.borrow_mut().saves_mut().is_loaded = true;
-    let path = rdb_file(host.borrow().env());
-    let Some(file) = read_file(host, &path, None).await else { return };
-    let host = &mut *host.borrow_mut();
+async fn load_rdb_file(core: &RefCell<Core>) {
+    core.borrow_mut().saves.is_loaded = true;
+    let path = rdb_file(&core.borrow().env);
+    let Some(file) = read_file(core, &path, None).await else { return };
+    let core = &mut *core.borrow_mut();
     let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
-    file.install(host, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
-    host.restore_loaded_position(db, position);
+    file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
+    core.restore_loaded_position(db, position);
 }

@@ -11,14 +11,11 @@ use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::keyspace::delete_migrated;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
-use crate::storage::aof::commit::HasCommitter;
 use crate::storage::aof::load::reload_aof;
 use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
-use crate::storage::rdb::ownership::{HasOwnership, resolve_claims};
-use crate::storage::{
-    ExistingKeys, ExpiredPolicy, HasRewriter, HasSnapshotter, Progress, StagedLoad, rdb_file,
-};
+use crate::storage::rdb::ownership::resolve_claims;
+use crate::storage::{ExistingKeys, ExpiredPolicy, Progress, StagedLoad, rdb_file};
 
 impl TestFolder {
     /// A core that keeps its files here, and a client of it.

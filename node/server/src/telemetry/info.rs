@@ -27,7 +27,7 @@ view! {
         env: &'a Env,
         telemetry: &'a Telemetry,
     }
-    pub trait HasTelemetryInfo { fn telemetry_info(&self); }
+    pub fn telemetry_info(&self);
 }
 
 /// The fields of INFO.

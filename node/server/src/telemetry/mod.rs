@@ -63,8 +63,6 @@ pub struct Telemetry {
     script_failed: bool,
 }
 
-part!(pub trait HasTelemetry { fn telemetry / telemetry_mut -> Telemetry });
-
 impl Telemetry {
     /// CONFIG RESETSTAT. The logs and the latency monitor have commands of their own for this.
     pub fn reset_statistics(&mut self) {

@@ -13,7 +13,7 @@ view! {
         env: &'a Env,
         tls: &'a Settings,
     }
-    pub trait HasTlsInfo { fn tls_info(&self); }
+    pub fn tls_info(&self);
 }
 
 impl TlsInfo<'_> {

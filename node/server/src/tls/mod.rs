@@ -60,8 +60,6 @@ pub struct Settings {
     compared_ms: u64,
 }
 
-part!(pub trait HasTls { fn tls / tls_mut -> Settings });
-
 impl Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
     pub fn for_clients(&self) -> Option<Arc<ServerConfig>> {

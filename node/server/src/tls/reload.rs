@@ -8,8 +8,8 @@ use std::rc::Rc;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
+use crate::core::Core;
 use crate::process::env::Env;
-use crate::scheduler::tasks::Spawn;
 use crate::tls;
 
 view! {
@@ -18,7 +18,7 @@ view! {
         env: &'a Env,
         tls: &'a mut tls::Settings,
     }
-    pub trait HasTlsReloader { fn tls_reloader(&mut self); }
+    pub fn tls_reloader(&mut self);
 }
 
 impl TlsReloader<'_> {
@@ -40,32 +40,32 @@ impl TlsReloader<'_> {
 }
 
 /// Looks for changed files, if it is time.
-pub fn reload_if_due(host: &mut (impl HasTlsReloader + Spawn), is_loading: bool) {
-    let env = host.tls_reloader().env;
+pub fn reload_if_due(core: &mut Core, is_loading: bool) {
+    let env = core.tls_reloader().env;
     // Not while loading: the end of a reload tells systemd that the server is ready.
     if !is_loading && env.process().reload().begin(env.index()) {
-        host.spawn(reload_on_request);
+        core.spawn(reload_on_request);
     }
-    let TlsReloader { env, tls } = host.tls_reloader();
+    let TlsReloader { env, tls } = core.tls_reloader();
     let now_ms = env.process().clock().uptime_ms();
     let interval_ms = u64::from(env.config().tls.auto_reload_interval) * 1000;
     if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
         tls.compared_ms = now_ms;
-        host.spawn(reload);
+        core.spawn(reload);
     }
 }
 
-async fn reload_on_request(host: Rc<RefCell<impl HasTlsReloader>>) {
-    if host.borrow_mut().tls_reloader().tls.fingerprint.is_some() {
-        reload(host.clone()).await;
+async fn reload_on_request(core: Rc<RefCell<Core>>) {
+    if core.borrow_mut().tls_reloader().tls.fingerprint.is_some() {
+        reload(core.clone()).await;
     }
-    host.borrow_mut().tls_reloader().env.process().reload().end();
+    core.borrow_mut().tls_reloader().env.process().reload().end();
 }
 
-async fn reload(host: Rc<RefCell<impl HasTlsReloader>>) {
+async fn reload(core: Rc<RefCell<Core>>) {
     let (config, version, known) = {
-        let mut host = host.borrow_mut();
-        let TlsReloader { env, tls } = host.tls_reloader();
+        let mut core = core.borrow_mut();
+        let TlsReloader { env, tls } = core.tls_reloader();
         (env.config().clone(), env.config_version(), tls.fingerprint)
     };
     let changed = executor::run_on_helper(move || {
@@ -73,8 +73,8 @@ async fn reload(host: Rc<RefCell<impl HasTlsReloader>>) {
         (found != known).then(|| (found, tls::settings(&config)))
     });
     let Some((found, settings)) = changed.await else { return };
-    let mut host = host.borrow_mut();
-    let mut reloader = host.tls_reloader();
+    let mut core = core.borrow_mut();
+    let mut reloader = core.tls_reloader();
     if reloader.env.config_version() != version {
         return; // CONFIG SET has read the files meanwhile, perhaps other ones.
     }

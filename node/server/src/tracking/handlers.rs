@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use commands::{CommandResult, Error, error};
 
-use crate::client::HasClients;
 use crate::client::call::Call;
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::process::session::SessionId;
 use crate::tracking::invalidate::{start_tracking, stop_tracking};
-use crate::tracking::{HasTracking, Mode, Track, TrackingMode};
+use crate::tracking::{Mode, TrackingMode};
 
 const PREFIX_WITHOUT_BROADCAST: Error = Error::new("ERR PREFIX option requires BCAST mode to be enabled");
 
@@ -54,17 +53,16 @@ struct Options {
 }
 
 /// CLIENT TRACKING ON | OFF [REDIRECT id] [PREFIX prefix ...] [BCAST] [OPTIN] [OPTOUT] [NOLOOP]
-pub fn tracking(host: &mut (impl Track + Coordinate + HasClients), call: &mut Call<'_>) -> CommandResult {
-    let options = parse(host, call)?;
+pub fn tracking(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let options = parse(core, call)?;
     if call.args.is(2, "on") {
         let ingress = call.client.is_ingress();
-        let settings =
-            TrackingMode { ingress, ..new_mode(options, host.tracking().of(call.client.index()))? };
+        let settings = TrackingMode { ingress, ..new_mode(options, core.tracking.of(call.client.index()))? };
         call.client.set_tracks_reads(!settings.is_broadcasting());
         call.client.pin();
-        start_tracking(host, call.client.session(), settings);
+        start_tracking(core, call.client.session(), settings);
     } else if call.args.is(2, "off") {
-        stop_tracking(host, call.client);
+        stop_tracking(core, call.client);
     } else {
         return Err(error::SYNTAX);
     }
@@ -72,7 +70,7 @@ pub fn tracking(host: &mut (impl Track + Coordinate + HasClients), call: &mut Ca
     Ok(())
 }
 
-fn parse(host: &mut (impl Coordinate + HasClients), call: &mut Call<'_>) -> Result<Options, Error> {
+fn parse(core: &mut Core, call: &mut Call<'_>) -> Result<Options, Error> {
     let args = call.args;
     let mut options = Options::default();
     let mut at = 3;
@@ -83,7 +81,7 @@ fn parse(host: &mut (impl Coordinate + HasClients), call: &mut Call<'_>) -> Resu
             if options.redirect.is_some() {
                 return Err(REDIRECTED_TWICE);
             }
-            options.redirect = Some(target(host, call, args.integer(at)?)?);
+            options.redirect = Some(target(core, call, args.integer(at)?)?);
         } else if args.is(at, "prefix") && more {
             at += 1;
             options.prefixes.push(args.to_bytes(at));
@@ -104,16 +102,12 @@ fn parse(host: &mut (impl Coordinate + HasClients), call: &mut Call<'_>) -> Resu
 }
 
 /// Finds the client to redirect to: on this core, or for a client of the ingress on any.
-fn target(
-    host: &mut (impl Coordinate + HasClients),
-    call: &mut Call<'_>,
-    id: i64,
-) -> Result<(u64, SessionId), Error> {
+fn target(core: &mut Core, call: &mut Call<'_>, id: i64) -> Result<(u64, SessionId), Error> {
     let id = u64::try_from(id).map_err(|_| NO_SUCH_TARGET)?;
-    let cores = if host.coordinator().is_open() { host.all_cores() } else { host.cores_of_transaction() };
-    let found = host.on_cores(&cores, |host| {
-        let session = host.clients().iter().find(|client| client.id() == id)?.session();
-        host.clients_mut().of_mut(session)?.pin();
+    let cores = if core.coordinator.is_open() { core.all_cores() } else { core.cores_of_transaction() };
+    let found = core.on_cores(&cores, |core| {
+        let session = core.clients.iter().find(|client| client.id() == id)?.session();
+        core.clients.of_mut(session)?.pin();
         Some(session)
     });
     let own = (call.client.id() == id).then(|| call.client.session());
@@ -174,8 +168,8 @@ fn add_prefixes(prefixes: &mut BTreeSet<Bytes>, new: Vec<Bytes>) -> CommandResul
 }
 
 /// CLIENT CACHING YES | NO
-pub fn caching(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
-    let settings = host.tracking_mut().of_mut(call.client.index()).ok_or(CACHING_WITHOUT_MODE)?;
+pub fn caching(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let settings = core.tracking.of_mut(call.client.index()).ok_or(CACHING_WITHOUT_MODE)?;
     if call.args.is(2, "yes") {
         if settings.mode != Mode::OptIn {
             return Err(CACHING_YES);
@@ -193,23 +187,23 @@ pub fn caching(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResul
 }
 
 /// CLIENT GETREDIR
-pub fn getredir(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
-    let id = host.tracking().redirection(call.client.index());
+pub fn getredir(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let id = core.tracking.redirection(call.client.index());
     call.client.reply_mut().integer(id);
     Ok(())
 }
 
 /// CLIENT TRACKINGINFO
-pub fn trackinginfo(host: &mut impl HasTracking, call: &mut Call<'_>) -> CommandResult {
+pub fn trackinginfo(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let index = call.client.index();
-    let (settings, reply) = (host.tracking().of(index), call.client.reply_mut());
+    let (settings, reply) = (core.tracking.of(index), call.client.reply_mut());
     let flags = flags(settings);
     reply.map(3);
     reply.bulk(b"flags");
     reply.set(flags.len());
     flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
     reply.bulk(b"redirect");
-    reply.integer(host.tracking().redirection(index));
+    reply.integer(core.tracking.redirection(index));
     reply.bulk(b"prefixes");
     reply.array(settings.map_or(0, |settings| settings.prefixes.len()));
     settings.iter().flat_map(|settings| &settings.prefixes).for_each(|prefix| reply.bulk(prefix));

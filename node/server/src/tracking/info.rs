@@ -8,7 +8,7 @@ view! {
     pub struct TrackingInfo<'a> {
         tracking: &'a Tracking,
     }
-    pub trait HasTrackingInfo { fn tracking_info(&self); }
+    pub fn tracking_info(&self);
 }
 
 impl TrackingInfo<'_> {

@@ -15,10 +15,11 @@ use store::EntryRef;
 
 use crate::client::connection::Client;
 use crate::client::push::Pusher;
+use crate::core::Core;
 use crate::mesh::frame::InvalidationKind;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
-use crate::tracking::{Invalidation, Invalidator, Mode, Track, TrackingMode};
+use crate::tracking::{Invalidation, Invalidator, Mode, TrackingMode};
 
 /// The channel for invalidations in RESP2.
 const CHANNEL: &[u8] = b"__redis__:invalidate";
@@ -27,8 +28,8 @@ const CHANNEL: &[u8] = b"__redis__:invalidate";
 const EVICTIONS: usize = 100;
 
 /// Starts tracking for a client of this core.
-pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, settings: TrackingMode) {
-    let mut invalidator = host.invalidator();
+pub(super) fn start_tracking(core: &mut Core, session: SessionId, settings: TrackingMode) {
+    let mut invalidator = core.invalidator();
     if settings.is_broadcasting() {
         settings
             .prefixes
@@ -39,13 +40,13 @@ pub(super) fn start_tracking(host: &mut impl Track, session: SessionId, settings
         }
     }
     invalidator.tracking.add(session.index, settings);
-    host.update_event_recording();
+    core.update_event_recording();
 }
 
 /// Ends tracking for a client of this core. The keys that it has read stay in the table until they change.
-pub fn stop_tracking(host: &mut impl Track, client: &mut Client) {
+pub fn stop_tracking(core: &mut Core, client: &mut Client) {
     client.set_tracks_reads(false);
-    let (Invalidator { mesh, tracking, .. }, session) = (host.invalidator(), client.session());
+    let (Invalidator { mesh, tracking, .. }, session) = (core.invalidator(), client.session());
     let Some(settings) = tracking.remove(session.index) else { return };
     if settings.is_broadcasting() {
         tracking.prefixes.forget(session);
@@ -53,7 +54,7 @@ pub fn stop_tracking(host: &mut impl Track, client: &mut Client) {
             mesh.send_to_all(|| Message::EndBroadcast(session));
         }
     }
-    host.update_event_recording();
+    core.update_event_recording();
 }
 
 impl Invalidator<'_> {

@@ -36,7 +36,7 @@ use resp::Reply;
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::coordinator::Coordinator;
-use crate::keyspace::{Data, KeyEvents};
+use crate::keyspace::Data;
 use crate::mesh::Mesh;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -44,8 +44,6 @@ use crate::pubsub::PubSub;
 use crate::telemetry::Telemetry;
 use crate::tracking::prefixes::Prefixes;
 use crate::tracking::table::Table;
-
-part!(pub trait HasTracking { fn tracking / tracking_mut -> Tracking });
 
 view! {
     /// Remembers what clients have read, and sends them invalidation messages.
@@ -60,13 +58,8 @@ view! {
         pubsub: &'a PubSub,
         tracking: &'a mut Tracking,
     }
-    pub trait HasInvalidator { fn invalidator(&mut self); }
+    pub fn invalidator(&mut self);
 }
-
-/// What it takes to begin or end tracking for a client.
-pub trait Track: HasTracking + HasInvalidator + KeyEvents {}
-
-impl<H: HasTracking + HasInvalidator + KeyEvents> Track for H {}
 
 /// Which reads of a client are remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

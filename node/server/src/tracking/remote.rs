@@ -5,26 +5,27 @@
 
 use bytes::Bytes;
 
+use crate::core::Core;
 use crate::mesh::frame;
 use crate::mesh::frame::InvalidationKind;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
-use crate::tracking::{Invalidation, Invalidator, Mode, Track, TrackingMode};
+use crate::tracking::{Invalidation, Invalidator, Mode, TrackingMode};
 
 /// Starts to notify a client of another core in broadcasting mode.
-pub fn add_remote_broadcast(host: &mut impl Track, broadcast: &Broadcast) {
+pub fn add_remote_broadcast(core: &mut Core, broadcast: &Broadcast) {
     let Broadcast { session, prefixes, notify_own } = broadcast;
     for prefix in prefixes {
-        host.tracking_mut().prefixes.add(&Bytes::copy_from_slice(prefix), *session, *notify_own);
+        core.tracking.prefixes.add(&Bytes::copy_from_slice(prefix), *session, *notify_own);
     }
-    host.update_event_recording();
+    core.update_event_recording();
 }
 
 /// Stops notifying a client of another core.
-pub fn end_remote_broadcast(host: &mut impl Track, session: SessionId) {
-    host.tracking_mut().prefixes.forget(session);
-    host.update_event_recording();
+pub fn end_remote_broadcast(core: &mut Core, session: SessionId) {
+    core.tracking.prefixes.forget(session);
+    core.update_event_recording();
 }
 
 impl Invalidator<'_> {

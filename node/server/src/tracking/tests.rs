@@ -1,7 +1,6 @@
 //! Tests of when a tracking client is notified.
 
 use crate::core::Core;
-use crate::tracking::HasInvalidator;
 
 const INVALIDATE_A: &str = ">2 $10 invalidate *1 $1 a";
 

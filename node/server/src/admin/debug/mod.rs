@@ -16,17 +16,13 @@ use runtime::log::warning;
 
 use crate::admin::config::rewrite_all;
 use crate::admin::help;
-use crate::admin::report::{self, Reports};
+use crate::admin::report;
 use crate::client::call::Call;
 use crate::client::gather::ReplyMerge;
-use crate::cluster_node::ClusterEvents;
-use crate::cluster_node::debug::{self as bus, HasBusDebugger};
-use crate::keyspace::{HasKeyReader, HasKeyWriter, debug as keys};
-use crate::replication::HasReplication;
+use crate::cluster_node::debug as bus;
+use crate::core::Core;
+use crate::keyspace::debug as keys;
 use crate::replication::process::Shared;
-use crate::scheduler::HasScheduler;
-use crate::scripts::HasScripts;
-use crate::storage::aof::HasAof;
 use crate::storage::{self};
 
 /// A subcommand.
@@ -65,25 +61,6 @@ enum Run {
     RewriteConfig,
     SkipChecksums,
     TableStats,
-}
-
-/// What the subcommands need, all together.
-pub trait DebugHost:
-    Reports
-    + HasScheduler
-    + HasScripts
-    + HasKeyReader
-    + HasKeyWriter
-    + HasBusDebugger
-    + ClusterEvents
-    + HasAof
-    + HasReplication
-{
-    /// DEBUG RELOAD
-    fn debug_reload(&mut self, call: &mut Call<'_>) -> CommandResult;
-
-    /// DEBUG LOADAOF
-    fn debug_load_aof(&mut self, call: &mut Call<'_>) -> CommandResult;
 }
 
 /// The subcommands, except HELP.
@@ -291,7 +268,7 @@ const ROWS: &[Row] = &[
 ];
 
 /// DEBUG subcommand [argument ...]
-pub fn debug(host: &mut impl DebugHost, call: &mut Call<'_>) -> CommandResult {
+pub fn debug(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     if args.len() == 2 && args.is(1, "help") {
         let usage =
@@ -302,27 +279,27 @@ pub fn debug(host: &mut impl DebugHost, call: &mut Call<'_>) -> CommandResult {
     }
     match find(args).ok_or_else(|| unknown(args))?.run {
         Run::Plain(run) => return run(call),
-        Run::AofFlushSleep => return storage::debug::flush_sleep(host, call),
+        Run::AofFlushSleep => return storage::debug::flush_sleep(core, call),
         Run::ClusterLink if !args.is(2, "kill") => return Err(unknown(args)),
-        Run::ClusterLink => return bus::kill_link(host, call),
-        Run::DropPackets => return bus::drop_packets(host, call),
-        Run::LoadAof => return host.debug_load_aof(call),
-        Run::Object => return keys::object(host, call),
-        Run::PackedThreshold => return keys::packed_threshold(host, call),
-        Run::Populate => return keys::populate(host, call),
-        Run::Reload => return host.debug_reload(call),
-        Run::Report => return report::show(host, call),
-        Run::RewriteConfig => return rewrite_all(host, call),
-        Run::TableStats => return keys::table_stats(host, call),
-        Run::ActiveExpire => host.data_mut().set_active_expire(flag(call)),
-        Run::AllowDeniedCommands => host.scripting_mut().allow_denied_commands(flag(call)),
+        Run::ClusterLink => return bus::kill_link(core, call),
+        Run::DropPackets => return bus::drop_packets(core, call),
+        Run::LoadAof => return core.debug_load_aof(call),
+        Run::Object => return keys::object(core, call),
+        Run::PackedThreshold => return keys::packed_threshold(core, call),
+        Run::Populate => return keys::populate(core, call),
+        Run::Reload => return core.debug_reload(call),
+        Run::Report => return report::show(core, call),
+        Run::RewriteConfig => return rewrite_all(core, call),
+        Run::TableStats => return keys::table_stats(core, call),
+        Run::ActiveExpire => core.data.set_active_expire(flag(call)),
+        Run::AllowDeniedCommands => core.scripting.allow_denied_commands(flag(call)),
         Run::ChangeReplId => {
-            host.replication_mut().change_id();
-            host.replication_mut().change_process(Shared::change_id);
+            core.replication.change_id();
+            core.replication.change_process(Shared::change_id);
         }
-        Run::CloseLinkOnDrop => bus::close_link_on_drop(host, flag(call)),
-        Run::PauseCron => host.scheduler_mut().pause_cron(flag(call)),
-        Run::SkipChecksums => host.data_mut().set_skip_checksum(flag(call)),
+        Run::CloseLinkOnDrop => bus::close_link_on_drop(core, flag(call)),
+        Run::PauseCron => core.scheduler.pause_cron(flag(call)),
+        Run::SkipChecksums => core.data.set_skip_checksum(flag(call)),
     }
     call.client.reply_mut().ok();
     Ok(())

@@ -121,7 +121,7 @@ view! {
         aof: &'a Aof,
         replication: &'a Replication,
     }
-    pub trait HasHealthInfo { fn health_info(&self); }
+    pub fn health_info(&self);
 }
 
 impl<'a> HealthInfo<'a> {

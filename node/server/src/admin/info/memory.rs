@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 
 use scripting::Usage;
 
-use crate::admin::info::ReadInfo;
 use crate::client::connection::Client;
 use crate::client::info::ClientTotals;
+use crate::core::Core;
 use crate::defrag::info::add_waste;
 use crate::eviction::used_memory;
 use crate::process::resident::Resident;
@@ -55,32 +55,32 @@ pub const TABLES: &str = "overhead.db.hashtable.lut";
 impl Memory {
     /// Measures a core. `running` is the calling client, if it is connected to this core. `of_process`: the result will be
     /// merged with those of the siblings.
-    pub fn measure(host: &impl ReadInfo, running: Option<&Client>, of_process: bool) -> Memory {
-        let (env, process) = (host.env(), host.env().process());
-        let (clients, used) = (ClientTotals::of(&host.inspector(), running), used_memory(env));
-        let (backlog, replicas) = host.replication_info().backlog_memory();
+    pub fn measure(core: &Core, running: Option<&Client>, of_process: bool) -> Memory {
+        let (env, process) = (&core.env, core.env.process());
+        let (clients, used) = (ClientTotals::of(&core.inspector(), running), used_memory(env));
+        let (backlog, replicas) = core.replication_info().backlog_memory();
         let share = match of_process || process.core_count() == 1 {
             true => Share { part: 1, whole: process.core_count() as u64 },
             false => Share { part: used, whole: used + process.memory().used_by_siblings(env.index()) },
         };
         Memory {
             used,
-            peak: host.telemetry_info().peak_memory(used),
-            startup: host.eviction_info().startup_memory(),
-            tables: host.keyspace_info().table_memory(),
+            peak: core.telemetry_info().peak_memory(used),
+            startup: core.eviction_info().startup_memory(),
+            tables: core.keyspace_info().table_memory(),
             clients,
             backlog,
             replicas,
-            links: host.cluster_info().link_memory(),
-            aof: host.storage_info().aof_memory(),
-            scripts: host.scripts_info().usage(),
+            links: core.cluster_info().link_memory(),
+            aof: core.storage_info().aof_memory(),
+            scripts: core.scripts_info().usage(),
             resident_memory: LazyCell::new(|| Resident::read().map(|resident| resident.total)),
             share,
         }
     }
 
     /// Section Memory.
-    pub(super) fn add_section(&self, host: &impl ReadInfo, fields: &mut Fields) {
+    pub(super) fn add_section(&self, core: &Core, fields: &mut Fields) {
         fields.sum("used_memory", self.used);
         fields.sum("used_memory_human", Value::Size(self.used));
         fields.first("used_memory_rss", *self.resident_memory);
@@ -94,12 +94,12 @@ impl Memory {
         fields.sum("used_memory_dataset_perc", self.dataset_percent());
         fields.first("total_system_memory", system_memory());
         fields.first("total_system_memory_human", system_memory().map(Value::Size));
-        host.scripts_info().add_memory(fields);
-        host.eviction_info().add_limit(fields);
-        add_waste(host.env(), fields);
+        core.scripts_info().add_memory(fields);
+        core.eviction_info().add_limit(fields);
+        add_waste(&core.env, fields);
         fields.sum("mem_fragmentation_ratio", self.fragmentation());
         fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
-        fields.sum("mem_not_counted_for_evict", host.memory_exempt_from_eviction());
+        fields.sum("mem_not_counted_for_evict", core.memory_exempt_from_eviction());
         fields.sum("mem_replication_backlog", self.backlog);
         fields.sum("mem_total_replication_buffers", self.backlog + self.replicas);
         fields.sum("mem_clients_slaves", self.replicas);
@@ -108,8 +108,8 @@ impl Memory {
         fields.sum("mem_aof_buffer", self.aof);
         fields.first("mem_allocator", "mimalloc");
         fields.sum("mem_overhead_db_hashtable_rehashing", 0);
-        host.telemetry_info().add_defrag_effort(fields);
-        host.keyspace_info().add_lazy_free(fields);
+        core.telemetry_info().add_defrag_effort(fields);
+        core.keyspace_info().add_lazy_free(fields);
     }
 
     /// The fields of MEMORY STATS, except the map `db.0`. `keys` is the number of keys.

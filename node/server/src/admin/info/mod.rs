@@ -20,52 +20,16 @@ use std::fmt::Write as _;
 use commands::{Args, Origin};
 use resp::Reply;
 
-use crate::admin::info::health::{HasHealthInfo, Verdicts};
+use crate::admin::info::health::Verdicts;
 use crate::admin::info::memory::Memory;
-use crate::blocking::info::HasBlockingInfo;
 use crate::client::connection::Client;
-use crate::client::handlers::describe::HasInspector;
-use crate::client::info::{ClientTotals, HasClientInfo};
-use crate::client::pause::HasPause;
-use crate::cluster_node::info::HasClusterInfo;
-use crate::eviction::info::HasEvictionInfo;
-use crate::keyspace::info::{DatabaseSizes, HasKeyspaceInfo, KeySizes};
-use crate::migration::info::HasMigrationInfo;
-use crate::process::env::HasEnv;
-use crate::process::info::HasServerInfo;
-use crate::pubsub::info::HasPubSubInfo;
-use crate::replication::info::{HasReplicationInfo, ReplicaLines};
-use crate::scripts::info::HasScriptsInfo;
-use crate::storage::info::HasStorageInfo;
+use crate::client::info::ClientTotals;
+use crate::core::Core;
+use crate::keyspace::info::{DatabaseSizes, KeySizes};
+use crate::replication::info::ReplicaLines;
 use crate::telemetry::Fields;
-use crate::telemetry::info::{ErrorCounts, HasTelemetryInfo, write_commands, write_latencies};
+use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::tls::info::HasTlsInfo;
-use crate::tracking::info::HasTrackingInfo;
-
-/// Lends the INFO views of all subjects. They give out the values of fields, and none of the state behind them.
-pub trait ReadInfo:
-    HasEnv
-    + HasInspector
-    + HasBlockingInfo
-    + HasClientInfo
-    + HasClusterInfo
-    + HasEvictionInfo
-    + HasHealthInfo
-    + HasKeyspaceInfo
-    + HasMigrationInfo
-    + HasServerInfo
-    + HasPubSubInfo
-    + HasReplicationInfo
-    + HasScriptsInfo
-    + HasStorageInfo
-    + HasTelemetryInfo
-    + HasTlsInfo
-    + HasTrackingInfo
-{
-    /// The bytes of this core that do not count toward `maxmemory`.
-    fn memory_exempt_from_eviction(&self) -> u64;
-}
 
 /// A section of INFO.
 #[derive(Clone, Copy)]
@@ -141,21 +105,16 @@ pub struct Info(Vec<(&'static str, Vec<Part>)>);
 impl Info {
     /// Collects the sections that `args` (INFO [section ...]) asks for. For `running` and `of_process` see
     /// [`Memory::measure`].
-    pub fn collect(
-        host: &(impl ReadInfo + HasPause),
-        args: &Args<'_>,
-        running: Option<&Client>,
-        of_process: bool,
-    ) -> Info {
+    pub fn collect(core: &Core, args: &Args<'_>, running: Option<&Client>, of_process: bool) -> Info {
         let (memory, for_ingress) = (
-            Memory::measure(host, running, of_process),
+            Memory::measure(core, running, of_process),
             running.is_some_and(|client| client.origin() == Origin::Ingress),
         );
         let collect = |(section, title): (Section, _)| {
-            let mut parts = section.collect(host, &memory, for_ingress);
+            let mut parts = section.collect(core, &memory, for_ingress);
             // No metric has these fields.
             if let (Section::Clients, [Part::Fields(fields)]) = (section, &mut parts[..]) {
-                host.pause().add_fields(host.env().now_ms(), fields);
+                core.pause.add_fields(core.env.now_ms(), fields);
             }
             (title, parts)
         };
@@ -181,9 +140,9 @@ impl Info {
 }
 
 /// The fields of these sections for this core alone, as the metrics read them.
-pub fn fields(host: &impl ReadInfo, sections: &[Section]) -> Vec<Fields> {
-    let memory = Memory::measure(host, None, false);
-    let parts = sections.iter().flat_map(|section| section.collect(host, &memory, false));
+pub fn fields(core: &Core, sections: &[Section]) -> Vec<Fields> {
+    let memory = Memory::measure(core, None, false);
+    let parts = sections.iter().flat_map(|section| section.collect(core, &memory, false));
     parts.filter_map(|part| if let Part::Fields(fields) = part { Some(fields) } else { None }).collect()
 }
 
@@ -201,17 +160,17 @@ fn requested(args: &Args<'_>) -> impl Iterator<Item = (Section, &'static str)> {
 }
 
 impl Section {
-    fn collect(self, host: &impl ReadInfo, memory: &Memory, for_ingress: bool) -> Vec<Part> {
+    fn collect(self, core: &Core, memory: &Memory, for_ingress: bool) -> Vec<Part> {
         let mut fields = Fields::default();
         match self {
-            Section::Server => host.server_info().add_server(for_ingress, &mut fields),
-            Section::Tls => host.tls_info().add_tls(&mut fields),
-            Section::Clients => add_clients(host, &memory.clients, &mut fields),
-            Section::Memory => memory.add_section(host, &mut fields),
-            Section::Persistence => host.storage_info().add_persistence(&mut fields),
-            Section::Stats => add_stats(host, &mut fields),
+            Section::Server => core.server_info().add_server(for_ingress, &mut fields),
+            Section::Tls => core.tls_info().add_tls(&mut fields),
+            Section::Clients => add_clients(core, &memory.clients, &mut fields),
+            Section::Memory => memory.add_section(core, &mut fields),
+            Section::Persistence => core.storage_info().add_persistence(&mut fields),
+            Section::Stats => add_stats(core, &mut fields),
             Section::Replication => {
-                let replication = host.replication_info();
+                let replication = core.replication_info();
                 let report = replication.report(for_ingress);
                 let is_complete = report.is_complete();
                 let (role, replicas, stream) = replication.section(report);
@@ -220,49 +179,49 @@ impl Section {
                     parts.map(|part| if is_complete { Part::Complete(Box::new(part)) } else { part }),
                 );
             }
-            Section::Cpu => host.telemetry_info().add_cpu(&mut fields),
+            Section::Cpu => core.telemetry_info().add_cpu(&mut fields),
             Section::Modules => {}
-            Section::Commandstats => return vec![Part::Commands(host.telemetry_info().commands())],
-            Section::Errorstats => return vec![Part::Errors(host.telemetry_info().errors())],
-            Section::Latencystats => return vec![Part::Latencies(host.telemetry_info().latencies())],
-            Section::Cluster => host.cluster_info().add_cluster(for_ingress, &mut fields),
-            Section::Health => return vec![Part::Verdicts(host.health_info().verdicts())],
-            Section::Keyspace => return vec![Part::Databases(host.keyspace_info().databases())],
-            Section::Keysizes => return vec![Part::KeySizes(host.keyspace_info().key_sizes())],
-            Section::Debug => host.telemetry_info().add_debug(&mut fields),
+            Section::Commandstats => return vec![Part::Commands(core.telemetry_info().commands())],
+            Section::Errorstats => return vec![Part::Errors(core.telemetry_info().errors())],
+            Section::Latencystats => return vec![Part::Latencies(core.telemetry_info().latencies())],
+            Section::Cluster => core.cluster_info().add_cluster(for_ingress, &mut fields),
+            Section::Health => return vec![Part::Verdicts(core.health_info().verdicts())],
+            Section::Keyspace => return vec![Part::Databases(core.keyspace_info().databases())],
+            Section::Keysizes => return vec![Part::KeySizes(core.keyspace_info().key_sizes())],
+            Section::Debug => core.telemetry_info().add_debug(&mut fields),
         }
         vec![Part::Fields(fields)]
     }
 }
 
 /// Section Clients, in the order of Redis.
-fn add_clients(host: &impl ReadInfo, totals: &ClientTotals, fields: &mut Fields) {
-    host.client_info().add_connected(totals, fields);
-    host.cluster_info().add_connections(fields);
-    host.client_info().add_usage(totals, fields);
-    host.tracking_info().add_clients(fields);
-    host.pubsub_info().add_clients(fields);
-    host.keyspace_info().add_watching_clients(fields);
-    host.blocking_info().add_timeouts(fields);
-    host.keyspace_info().add_watched_keys(fields);
-    host.blocking_info().add_keys(fields);
+fn add_clients(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
+    core.client_info().add_connected(totals, fields);
+    core.cluster_info().add_connections(fields);
+    core.client_info().add_usage(totals, fields);
+    core.tracking_info().add_clients(fields);
+    core.pubsub_info().add_clients(fields);
+    core.keyspace_info().add_watching_clients(fields);
+    core.blocking_info().add_timeouts(fields);
+    core.keyspace_info().add_watched_keys(fields);
+    core.blocking_info().add_keys(fields);
 }
 
 /// Section Stats, in the order of Redis.
-fn add_stats(host: &impl ReadInfo, fields: &mut Fields) {
-    let telemetry = host.telemetry_info();
+fn add_stats(core: &Core, fields: &mut Fields) {
+    let telemetry = core.telemetry_info();
     telemetry.add_traffic(fields);
-    host.replication_info().add_syncs(fields);
+    core.replication_info().add_syncs(fields);
     telemetry.add_removals(fields);
-    host.scripts_info().add_evicted(fields);
-    host.eviction_info().add_exceeded_time(fields);
+    core.scripts_info().add_evicted(fields);
+    core.eviction_info().add_exceeded_time(fields);
     telemetry.add_lookups(fields);
-    host.pubsub_info().add_channels(fields);
+    core.pubsub_info().add_channels(fields);
     fields.zeros(&["latest_fork_usec", "total_forks"]);
-    host.migration_info().add_sockets(fields);
+    core.migration_info().add_sockets(fields);
     fields.zeros(&["slave_expires_tracked_keys"]);
     telemetry.add_defrag(fields);
-    host.tracking_info().add_table(fields);
+    core.tracking_info().add_table(fields);
     telemetry.add_activity(fields);
 }
 

@@ -12,10 +12,9 @@ use resp::{Reply, parse_integer};
 use runtime::log::warning;
 
 use crate::client::call::Call;
-use crate::client::handlers::describe::HasInspector;
-use crate::client::permissions::{Authorize, HasAuthorizer, adopt_users};
-use crate::keyspace::HasData;
-use crate::process::env::{Env, HasEnv};
+use crate::client::permissions::adopt_users;
+use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::random_u64;
 use crate::search;
 
@@ -46,12 +45,12 @@ const PASSWORD_BITS_MAX: i64 = 4096;
 const LOG_COUNT: i64 = 10;
 
 /// ACL SETUSER name [rule ...]
-pub fn setuser(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
+pub fn setuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, rules) = (call.args[2], &call.args[3..]);
     if !acl::check_name(name) {
         return Err(BAD_USER_NAME);
     }
-    change(host, call, |users, defaults| {
+    change(core, call, |users, defaults| {
         users.set(name, rules, defaults).map_err(|e| Error::text(format!("ERR {e}")))
     })?;
     call.client.reply.ok();
@@ -61,44 +60,44 @@ pub fn setuser(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult 
 /// Changes the users of the process. Once the client has its reply, every core applies the change to all later
 /// requests.
 fn change<T>(
-    host: &mut impl Authorize,
+    core: &mut Core,
     call: &mut Call<'_>,
     change: impl FnOnce(&mut Users, Defaults) -> Result<T, Error>,
 ) -> Result<T, Error> {
     let defaults = Defaults {
-        all_channels: host.env().config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
+        all_channels: core.env.config().security.acl_pubsub_default == AclPubsubDefault::AllChannels,
     };
-    let done = host.env().process().users().change(|users| change(users, defaults))?;
-    adopt_users(host, Some(call.client));
+    let done = core.env.process().users().change(|users| change(users, defaults))?;
+    adopt_users(core, Some(call.client));
     // Wake up sleeping cores: they may have clients to disconnect.
-    host.env().process().wake_cores();
+    core.env.process().wake_cores();
     Ok(done)
 }
 
 /// For CONFIG SET requirepass: makes its value the only password of the default user.
-pub fn set_default_password(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
-    let password = host.env().config().security.requirepass.clone();
-    change(host, call, |users, _| {
+pub fn set_default_password(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let password = core.env.config().security.requirepass.clone();
+    change(core, call, |users, _| {
         users.set_default_password(password.as_bytes());
         Ok(())
     })
 }
 
 /// ACL DELUSER name [name ...]
-pub fn deluser(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
+pub fn deluser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let names = &call.args[2..];
     if names.contains(&acl::DEFAULT) {
         return Err(DEFAULT_STAYS);
     }
-    let removed = change(host, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
+    let removed = change(core, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
     call.client.reply.integer(removed as i64);
     Ok(())
 }
 
 /// ACL GETUSER name
-pub fn getuser(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
+pub fn getuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let reply = &mut call.client.reply;
-    let Some(user) = host.authorizer().access().users.get(call.args[2]) else {
+    let Some(user) = core.authorizer().access().users.get(call.args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -135,21 +134,17 @@ fn write_selector(reply: &mut Reply, selector: &Selector) {
 }
 
 /// ACL LIST
-pub fn list(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
-    write_users(host, call, User::describe)
+pub fn list(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    write_users(core, call, User::describe)
 }
 
 /// ACL USERS
-pub fn users(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
-    write_users(host, call, |user| user.name().to_vec())
+pub fn users(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    write_users(core, call, |user| user.name().to_vec())
 }
 
-fn write_users(
-    host: &mut impl HasAuthorizer,
-    call: &mut Call<'_>,
-    text: impl Fn(&User) -> Vec<u8>,
-) -> CommandResult {
-    let (reply, users) = (&mut call.client.reply, host.authorizer().access().users.iter());
+fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
+    let (reply, users) = (&mut call.client.reply, core.authorizer().access().users.iter());
     reply.array(users.len());
     users.for_each(|user| reply.bulk(&text(user)));
     Ok(())
@@ -163,12 +158,12 @@ pub fn whoami(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL LOAD
-pub fn load(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
-    let file = file(host.env())?;
+pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let file = file(&core.env)?;
     let content = Disk
         .read(&file)
         .map_err(|e| Error::text(format!("ERR Error loading ACLs, opening file '{file}': {}", reason(&e))))?;
-    change(host, call, |users, defaults| {
+    change(core, call, |users, defaults| {
         *users = users.load(&content, &file, defaults).map_err(|e| Error::text(format!("ERR {e}")))?;
         Ok(())
     })?;
@@ -177,9 +172,9 @@ pub fn load(host: &mut impl Authorize, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// ACL SAVE
-pub fn save(host: &mut impl HasEnv, call: &mut Call<'_>) -> CommandResult {
-    let file = file(host.env())?;
-    let process = host.env().process();
+pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let file = file(&core.env)?;
+    let process = core.env.process();
     let saved = process
         .shared_config()
         .save_in_turn(|_| write_atomically(file.as_ref(), &process.users().read(|users| users.save())));
@@ -250,16 +245,16 @@ pub fn is_log_reset(args: &Args<'_>) -> bool {
 }
 
 /// ACL LOG RESET
-pub fn reset_log(host: &mut impl HasAuthorizer, call: &mut Call<'_>) -> CommandResult {
-    host.authorizer().access().log.clear();
+pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.authorizer().access().log.clear();
     call.client.reply.ok();
     Ok(())
 }
 
 /// All entries of this core's log, for ACL LOG [count].
-pub fn log_entries(host: &impl HasInspector, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
+pub fn log_entries(core: &Core, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     log_count(args)?;
-    Ok(host.inspector().access().log.entries().cloned().collect())
+    Ok(core.inspector().access().log.entries().cloned().collect())
 }
 
 fn log_count(args: &Args<'_>) -> Result<usize, Error> {
@@ -272,13 +267,13 @@ fn log_count(args: &Args<'_>) -> Result<usize, Error> {
 }
 
 /// Writes the newest entries, as many as ACL LOG asks for. `entries` may come from several cores.
-pub fn write_log(entries: &[Entry], host: &impl HasEnv, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn write_log(entries: &[Entry], core: &Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let mut entries = merge(entries);
     // With a limit of 0, the entries stay until the next denial.
-    let max = Some(host.env().config().security.acllog_max_len as usize).filter(|max| *max > 0);
+    let max = Some(core.env.config().security.acllog_max_len as usize).filter(|max| *max > 0);
     entries.truncate(log_count(args)?.min(max.unwrap_or(usize::MAX)));
     reply.array(entries.len());
-    entries.iter().for_each(|entry| write_entry(reply, entry, host.env().now_ms()));
+    entries.iter().for_each(|entry| write_entry(reply, entry, core.env.now_ms()));
     Ok(())
 }
 
@@ -312,10 +307,10 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 }
 
 /// ACL DRYRUN user command [argument ...]. A missing permission is reported as a bulk string, not as an error.
-pub fn dryrun(host: &mut (impl HasAuthorizer + HasData), call: &mut Call<'_>) -> CommandResult {
+pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = host.authorizer().access().users.get(name).cloned();
+    let user = core.authorizer().access().users.get(name).cloned();
     let user = &user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut command = table::find(args[0]).ok_or_else(unknown)?;
@@ -327,7 +322,7 @@ pub fn dryrun(host: &mut (impl HasAuthorizer + HasData), call: &mut Call<'_>) ->
     }
     match user
         .check(&command, &args)
-        .and_then(|()| search::access::check(host.data().indexes(), user, command, &args))
+        .and_then(|()| search::access::check(core.data.indexes(), user, command, &args))
     {
         Ok(()) => call.client.reply.ok(),
         Err(denial) => call.client.reply.bulk(denial.full_message(user, &command, &args).as_bytes()),

@@ -3,18 +3,17 @@
 use commands::{Args, CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 
-use crate::blocking::{self, BlockedClients, Unblock};
+use crate::blocking::{self, BlockedClients};
+use crate::client::Clients;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::handlers::connection;
-use crate::client::handlers::describe::{HasInspector, Inspector};
+use crate::client::handlers::describe::Inspector;
 use crate::client::handlers::filter::Filter;
 use crate::client::options::ReplyMode;
-use crate::client::pause::{HasPause, PauseReason, PauseScope, Resume};
-use crate::client::{Clients, HasClients};
-use crate::mesh::HasMesh;
+use crate::client::pause::{PauseReason, PauseScope};
+use crate::core::Core;
 use crate::mesh::message::Message;
-use crate::process::env::HasEnv;
 use crate::process::session::SessionId;
 use crate::replication::Replication;
 use crate::replication::process::Shared;
@@ -32,20 +31,16 @@ pub fn id(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT INFO
-pub fn info(host: &mut impl HasInspector, call: &mut Call<'_>) -> CommandResult {
-    let line = host.inspector().describe(call.client) + "\n";
+pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let line = core.inspector().describe(call.client) + "\n";
     call.client.reply.verbatim("txt", &line);
     Ok(())
 }
 
 /// The lines of CLIENT LIST [filter value ...] for this core, with client IDs. `running` is the calling client,
 /// which is not in the core's list while its command runs.
-pub fn lines(
-    host: &impl HasInspector,
-    running: Option<&Client>,
-    args: &Args<'_>,
-) -> Result<Vec<(u64, String)>, Error> {
-    let inspector = host.inspector();
+pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<Vec<(u64, String)>, Error> {
+    let inspector = core.inspector();
     let filter = Filter::parse(&inspector, args)?;
     let running = running.filter(|_| filter.skips_caller != Some(true));
     let clients = inspector.clients().iter().chain(running).filter(|client| filter.matches(client));
@@ -67,27 +62,27 @@ fn kill_filter<'a>(inspector: &'a Inspector<'a>, args: &[&'a [u8]]) -> Result<Fi
 
 /// Closes `client` if a CLIENT KILL has named it while it was waiting for another core's transaction.
 #[inline]
-pub fn apply_missed_kills(host: &mut (impl HasInspector + HasClients), client: &mut Client) {
-    while let Some(words) = host.clients_mut().missed_kills.pop() {
+pub fn apply_missed_kills(core: &mut Core, client: &mut Client) {
+    while let Some(words) = core.clients.missed_kills.pop() {
         let words = Vec::from_iter(words.iter().map(Vec::as_slice));
-        if kill_filter(&host.inspector(), &words).is_ok_and(|filter| filter.matches(client)) {
+        if kill_filter(&core.inspector(), &words).is_ok_and(|filter| filter.matches(client)) {
             client.shut();
         }
     }
 }
 
 /// CLIENT KILL address | filter value [filter value ...]
-pub fn kill(host: &mut (impl HasInspector + HasClients + Unblock), call: &mut Call<'_>) -> CommandResult {
+pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
-    let inspector = host.inspector();
+    let inspector = core.inspector();
     let filter = kill_filter(&inspector, args)?;
     let others = inspector.clients().iter().filter(|client| filter.matches(client));
     let others: Vec<u32> = others.map(Client::index).collect();
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
     drop(filter);
-    let clients = host.clients_mut();
+    let clients = &mut core.clients;
     if call.client.is_internal() && clients.iter().count() < clients.count() {
         clients.missed_kills.push(args.iter().map(|word| word.to_vec()).collect());
     }
@@ -96,15 +91,15 @@ pub fn kill(host: &mut (impl HasInspector + HasClients + Unblock), call: &mut Ca
         args.len() == 4 && args.is(2, "type") && (args.is(3, "master") || args.is(3, "primary"));
     let kills_master = names_master
         && call.client.is_ingress()
-        && host.env().process().replication().with(Shared::disconnect_master);
+        && core.env.process().replication().with(Shared::disconnect_master);
     let mut killed = others.len() as i64 + i64::from(kills_master);
     for index in others {
-        if let Some(client) = host.clients_mut().get_mut(index) {
+        if let Some(client) = core.clients.get_mut(index) {
             client.shut();
         }
-        blocking::abandon_wait(host, index);
+        blocking::abandon_wait(core, index);
         // There may be no further receive completion for it, so queue it for the event loop.
-        host.clients_mut().queue_flush(index);
+        core.clients.queue_flush(index);
     }
     if kills_caller {
         call.client.close_after_reply();
@@ -216,7 +211,7 @@ pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// CLIENT PAUSE timeout [WRITE | ALL]
-pub fn pause(host: &mut (impl HasEnv + HasPause + Resume), call: &mut Call<'_>) -> CommandResult {
+pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let scope = match call.args.len() {
         3 => PauseScope::All,
         4 if call.args.is(3, "all") => PauseScope::All,
@@ -226,28 +221,25 @@ pub fn pause(host: &mut (impl HasEnv + HasPause + Resume), call: &mut Call<'_>) 
     };
     let ms = parse_integer(call.args[2]).ok_or(BAD_PAUSE)?;
     let ms = u64::try_from(ms).map_err(|_| NEGATIVE_PAUSE)?;
-    let now_ms = host.env().now_ms();
+    let now_ms = core.env.now_ms();
     let until = now_ms.checked_add(ms).filter(|t| *t < i64::MAX as u64);
-    host.pause_mut().start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope, now_ms);
-    host.update_expired_keys_mode();
+    core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope, now_ms);
+    core.update_expired_keys_mode();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNPAUSE
-pub fn unpause(host: &mut (impl HasPause + Resume), call: &mut Call<'_>) -> CommandResult {
-    host.pause_mut().stop(PauseReason::Client);
-    host.update_expired_keys_mode();
-    host.resume_paused();
+pub fn unpause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    core.pause.stop(PauseReason::Client);
+    core.update_expired_keys_mode();
+    core.resume_paused();
     call.client.reply.ok();
     Ok(())
 }
 
 /// CLIENT UNBLOCK id [TIMEOUT | ERROR]
-pub fn unblock(
-    host: &mut (impl HasWaitFinder + HasClients + HasMesh + Unblock),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let with_error = match call.args.len() {
         3 => false,
         4 if call.args.is(3, "timeout") => false,
@@ -255,13 +247,13 @@ pub fn unblock(
         _ => return Err(Error::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = call.args.integer(2)?;
-    let waiting = host.wait_finder().unblockable(id);
+    let waiting = core.wait_finder().unblockable(id);
     if let Some(session) = waiting {
         let awaits_sibling =
-            host.clients_mut().of_mut(session).is_some_and(|client| client.unblock_at_sibling(with_error));
-        blocking::unblock(host, session, with_error);
+            core.clients.of_mut(session).is_some_and(|client| client.unblock_at_sibling(with_error));
+        blocking::unblock(core, session, with_error);
         if awaits_sibling {
-            host.mesh_mut().send_to_all_in_order(|| Message::Unblock { session, with_error });
+            core.mesh.send_to_all_in_order(|| Message::Unblock { session, with_error });
         }
     }
     call.client.reply.integer(i64::from(waiting.is_some()));
@@ -275,7 +267,7 @@ view! {
         blocked: &'a BlockedClients,
         replication: &'a Replication,
     }
-    pub trait HasWaitFinder { fn wait_finder(&self); }
+    pub fn wait_finder(&self);
 }
 
 impl WaitFinder<'_> {

@@ -8,10 +8,10 @@ use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
 use crate::client::call::Call;
-use crate::client::permissions::{self, Authorize};
-use crate::keyspace::HasData;
+use crate::client::permissions;
+use crate::core::Core;
 use crate::process::REDIS_VERSION;
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::replication::process::first_replica_core;
 
 const WRONG_PASSWORD: Error = Error::new("WRONGPASS invalid username-password pair or user is disabled.");
@@ -33,10 +33,10 @@ const BAD_NAME: Error = Error::new("ERR Client names cannot contain spaces, newl
 const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode");
 
 /// AUTH password | user password
-pub fn auth(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> CommandResult {
+pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let (user, password) = match args.len() {
-        2 if host.authorizer().access().users().default_user().needs_no_password() => {
+        2 if core.authorizer().access().users().default_user().needs_no_password() => {
             return Err(NO_PASSWORD_SET);
         }
         2 => (acl::DEFAULT, args[1]),
@@ -44,17 +44,17 @@ pub fn auth(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> Co
         _ => return Err(error::SYNTAX),
     };
     let is_secret = |secret: &NodeId| Password::of(secret.as_bytes()).matches(&Password::of(password));
-    let secrets = || host.greeter().cluster.redis_secrets();
+    let secrets = || core.greeter().cluster.redis_secrets();
     match user == REDIS_NODE.as_bytes() && secrets().any(is_secret) {
-        true => permissions::log_in_node(host, call.client, user),
-        false => log_in(host, call, user, password)?,
+        true => permissions::log_in_node(core, call.client, user),
+        false => log_in(core, call, user, password)?,
     }
     call.client.reply.ok();
     Ok(())
 }
 
-fn log_in(host: &mut impl Authorize, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
-    let right = permissions::log_in(host, call.client, call.args, user, password);
+fn log_in(core: &mut Core, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
+    let right = permissions::log_in(core, call.client, call.args, user, password);
     if right { Ok(()) } else { Err(WRONG_PASSWORD) }
 }
 
@@ -64,7 +64,7 @@ view! {
         env: &'a Env,
         cluster: &'a Cluster,
     }
-    pub trait HasGreeter { fn greeter(&self); }
+    pub fn greeter(&self);
 }
 
 /// The options of HELLO. `name` is an argument index.
@@ -75,7 +75,7 @@ struct Hello<'a> {
 }
 
 /// HELLO [version [AUTH user password] [SETNAME name]]
-pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> CommandResult {
+pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let proto = match args.get(1).map(|text| parse_integer(text)) {
         None => call.client.proto(),
@@ -100,7 +100,7 @@ pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> C
         }
     }
     if let Some((user, password)) = options.user {
-        log_in(host, call, user, password)?;
+        log_in(core, call, user, password)?;
     }
     if !call.client.is_logged_in() {
         return Err(HELLO_NEEDS_AUTH);
@@ -109,7 +109,7 @@ pub fn hello(host: &mut (impl Authorize + HasGreeter), call: &mut Call<'_>) -> C
         call.client.options.name = args.to_bytes(index);
     }
     call.client.reply.proto = proto;
-    let Greeter { env, cluster } = host.greeter();
+    let Greeter { env, cluster } = core.greeter();
     let is_replica = match call.client.is_ingress() {
         true => first_replica_core(cluster).is_some() || env.config().master_address().is_some(),
         false => cluster.myself().is_replica(),
@@ -176,11 +176,11 @@ pub fn quit(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// SELECT index
-pub fn select(host: &mut (impl HasEnv + HasData), call: &mut Call<'_>) -> CommandResult {
-    let (settings, number) = (host.data().settings(), call.args.integer(1)?);
+pub fn select(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (settings, number) = (core.data.settings(), call.args.integer(1)?);
     // A node that sends slots may fill every database that clients of this process can reach.
     let fills_ingress = call.client.is_importing()
-        && host.env().process().has_ingress()
+        && core.env.process().has_ingress()
         && settings.databases > settings.cluster_databases;
     let origin = if fills_ingress { Origin::Ingress } else { call.client.origin() };
     if settings.lacks_databases(origin) && (1..16).contains(&number) {

@@ -25,7 +25,7 @@ view! {
         tracking: &'a Tracking,
         blocked: &'a BlockedClients,
     }
-    pub trait HasInspector { fn inspector(&self); }
+    pub fn inspector(&self);
 }
 
 impl<'a> Inspector<'a> {

@@ -6,8 +6,9 @@
 use runtime::clock::TscInstant;
 
 use crate::client::connection::Client;
+use crate::client::sockets::put_back;
 use crate::client::sockets::receive::run_encrypted;
-use crate::client::sockets::{ServeClients, put_back};
+use crate::core::Core;
 use crate::tls::session::TlsSession;
 
 /// No further handshake is continued in an iteration after this time, in nanoseconds.
@@ -18,45 +19,45 @@ const KEPT_MAX: usize = 64 * 1024;
 
 /// Handles received bytes of a TLS client, or keeps them for the turn of its handshake.
 pub(super) fn receive_encrypted(
-    host: &mut impl ServeClients,
+    core: &mut Core,
     client: &mut Client,
     mut secure: Box<TlsSession>,
     data: &[u8],
 ) {
     if !secure.is_handshaking() {
-        return run_encrypted(host, client, secure, data);
+        return run_encrypted(core, client, secure, data);
     }
     if secure.kept_len() == 0 {
-        host.sockets().clients.handshakes.push_back(client.session());
+        core.sockets().clients.handshakes.push_back(client.session());
     }
     secure.keep(data);
     let is_too_much = secure.kept_len() > KEPT_MAX;
     client.endpoint.secure = Some(secure);
     if is_too_much {
-        run_kept(host, client);
+        run_kept(core, client);
     }
 }
 
 /// Handles the bytes that were kept for a client, if there are any.
-pub(super) fn run_kept(host: &mut impl ServeClients, client: &mut Client) {
+pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
     if let Some(mut secure) = client.endpoint.secure.take_if(|secure| secure.kept_len() > 0) {
-        host.sockets().clients.ensure_reply_buffer(client);
+        core.sockets().clients.ensure_reply_buffer(client);
         let kept = secure.take_kept();
-        run_encrypted(host, client, secure, &kept);
+        run_encrypted(core, client, secure, &kept);
     }
 }
 
 /// Continues the handshakes that have waited longest.
 #[inline]
-pub fn continue_handshakes(host: &mut impl ServeClients) {
+pub fn continue_handshakes(core: &mut Core) {
     let mut start = None;
-    while let Some(session) = host.sockets().clients.handshakes.pop_front() {
+    while let Some(session) = core.sockets().clients.handshakes.pop_front() {
         let start = *start.get_or_insert_with(TscInstant::now);
-        let Some(mut client) = host.sockets().clients.take(session) else { continue };
+        let Some(mut client) = core.sockets().clients.take(session) else { continue };
         if !client.is_closed() {
-            run_kept(host, &mut client);
+            run_kept(core, &mut client);
         }
-        put_back(host, client);
+        put_back(core, client);
         if start.elapsed_ns() >= TURN_NS {
             break;
         }

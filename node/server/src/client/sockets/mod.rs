@@ -18,8 +18,9 @@ pub use self::send::{Flusher, end_sends};
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::held_replies::HeldReplies;
-use crate::client::limits::{MeasureClients, ReplicaOutput, count_client};
+use crate::client::limits::count_client;
 use crate::client::permissions::AccessControl;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::process::env::Env;
 use crate::scheduler::Scheduler;
@@ -35,7 +36,7 @@ view! {
         clients: &'a mut Clients,
         held_replies: &'a mut HeldReplies,
     }
-    pub trait HasSockets { fn sockets(&mut self); }
+    pub fn sockets(&mut self);
 }
 
 view! {
@@ -49,26 +50,14 @@ view! {
         access: &'a AccessControl,
         cluster: &'a Cluster,
     }
-    pub trait HasAdmitter { fn admitter(&mut self); }
-}
-
-/// What serving sockets needs of higher subjects.
-pub trait ServeClients: HasSockets + MeasureClients + ReplicaOutput {
-    /// Runs the complete requests in received bytes, and keeps the rest in the client's input.
-    fn run_received(&mut self, client: &mut Client, data: &[u8]);
-
-    /// Whether the client has sent enough requests behind one that waits.
-    fn has_received_enough(&self, client: &Client) -> bool;
-
-    /// Removes a closed client and everything that refers to it.
-    fn free_client(&mut self, index: u32);
+    pub fn admitter(&mut self);
 }
 
 /// Returns a client to the table, and has the event loop look at it.
 #[inline]
-fn put_back(host: &mut impl ServeClients, mut client: Box<Client>) {
-    count_client(host, &mut client);
-    let clients = host.sockets().clients;
+fn put_back(core: &mut Core, mut client: Box<Client>) {
+    count_client(core, &mut client);
+    let clients = core.sockets().clients;
     if !std::mem::replace(&mut client.queued, true) {
         clients.flush_queue.push(client.index());
     }

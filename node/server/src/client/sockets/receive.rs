@@ -6,14 +6,15 @@ use runtime::ring::{ClientRing, Completion, Op};
 
 use crate::client::connection::Client;
 use crate::client::sockets::handshakes::{receive_encrypted, run_kept};
-use crate::client::sockets::{ServeClients, Sockets, put_back};
+use crate::client::sockets::{Sockets, put_back};
+use crate::core::Core;
 use crate::tls::session::TlsSession;
 
 /// Handles the completion of a receive.
 #[inline]
-pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion: &Completion) {
+pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
     let token = completion.token;
-    let Sockets { clients, telemetry, .. } = host.sockets();
+    let Sockets { clients, telemetry, .. } = core.sockets();
     let Some(mut client) = clients.table.take(token.index, token.generation) else {
         return ring.release(completion);
     };
@@ -22,11 +23,11 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
         telemetry.count_read();
         clients.ensure_reply_buffer(&mut client);
         match client.endpoint.secure.take() {
-            None => host.run_received(&mut client, ring.bytes(completion)),
-            Some(secure) => receive_encrypted(host, &mut client, secure, ring.bytes(completion)),
+            None => core.run_received(&mut client, ring.bytes(completion)),
+            Some(secure) => receive_encrypted(core, &mut client, secure, ring.bytes(completion)),
         }
         ring.release(completion);
-        if !client.endpoint.recv_paused && host.has_received_enough(&client) {
+        if !client.endpoint.recv_paused && core.has_received_enough(&client) {
             client.endpoint.recv_paused = true;
             if completion.more {
                 ring.cancel_recv(token, client.fd());
@@ -47,23 +48,18 @@ pub fn received(host: &mut impl ServeClients, ring: &mut ClientRing, completion:
         }
     } else if completion.result == 0 {
         // Its first requests may have come with the end of its handshake.
-        run_kept(host, &mut client);
+        run_kept(core, &mut client);
         client.peer_closed();
     } else {
-        run_kept(host, &mut client);
+        run_kept(core, &mut client);
         client.socket_failed(-completion.result);
     }
-    put_back(host, client);
+    put_back(core, client);
 }
 
 /// Decrypts received bytes and runs the requests in them.
-pub(super) fn run_encrypted(
-    host: &mut impl ServeClients,
-    client: &mut Client,
-    mut secure: Box<TlsSession>,
-    data: &[u8],
-) {
-    let fed = secure.feed(data, &mut |plain| host.run_received(client, plain));
+pub(super) fn run_encrypted(core: &mut Core, client: &mut Client, mut secure: Box<TlsSession>, data: &[u8]) {
+    let fed = secure.feed(data, &mut |plain| core.run_received(client, plain));
     client.endpoint.secure = Some(secure);
     match fed {
         Ok(true) => {}

@@ -11,7 +11,8 @@ use runtime::ring::{ClientRing, Completion, Op, Token};
 use crate::client::connection::{Client, Closing};
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::limits::{check_output, count_client};
-use crate::client::sockets::{ServeClients, Sockets, put_back};
+use crate::client::sockets::{Sockets, put_back};
+use crate::core::Core;
 use crate::mesh::frame;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
@@ -27,21 +28,21 @@ const DELAY_BYTES: usize = 16 * 1024;
 
 /// Handles completed sends. That must happen before anything else looks at the pending output of clients.
 #[inline]
-pub fn end_sends(host: &mut impl ServeClients, ring: &mut ClientRing, completions: &[Completion]) {
+pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completion]) {
     for completion in completions.iter().filter(|completion| completion.token.op == Op::Send) {
-        sent(host, ring, completion.token, completion.result);
+        sent(core, ring, completion.token, completion.result);
     }
     while let Some(token) = ring.next_sent() {
-        let client = host.sockets().clients.table.peek(token.index, token.generation);
+        let client = core.sockets().clients.table.peek(token.index, token.generation);
         if let Some(bytes) = client.and_then(Client::sent_at_once) {
-            sent(host, ring, token, bytes as i32);
+            sent(core, ring, token, bytes as i32);
         }
     }
 }
 
-fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, result: i32) {
-    let now_ms = host.env().now_ms();
-    let Sockets { clients, telemetry, .. } = host.sockets();
+fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
+    let now_ms = core.env.now_ms();
+    let Sockets { clients, telemetry, .. } = core.sockets();
     let Some(mut client) = clients.table.take(token.index, token.generation) else { return };
     telemetry.count_write(result.max(0) as u64, client.is_replica());
     if let Some(buffer) = client.finish_send(result, ring, now_ms) {
@@ -49,14 +50,14 @@ fn sent(host: &mut impl ServeClients, ring: &mut ClientRing, token: Token, resul
     }
     clients.count_sent_pushes(&mut client);
     if client.is_replica() {
-        host.sent_to_replica(client.index());
+        core.sent_to_replica(client.index());
     }
     // There may be more to do: replies written meanwhile, or closing the connection after the last byte.
     if client.is_replica() || client.has_to_send() || !client.is_open() {
-        put_back(host, client);
+        put_back(core, client);
     } else {
-        count_client(host, &mut client);
-        host.sockets().clients.put(client);
+        count_client(core, &mut client);
+        core.sockets().clients.put(client);
     }
 }
 
@@ -73,21 +74,15 @@ impl Flusher {
     /// Sends or holds the replies of all clients in the flush queue, and frees closed clients. The sources of
     /// [`HeldReplies`] must have set their marks for this iteration, which
     /// began at `start`. It `is_quiet` if nothing has arrived in it.
-    pub fn flush(
-        &mut self,
-        host: &mut impl ServeClients,
-        ring: &mut ClientRing,
-        start: TscInstant,
-        is_quiet: bool,
-    ) {
-        host.sockets().release_held_replies();
-        let mut queue = std::mem::take(&mut host.sockets().clients.flush_queue);
+    pub fn flush(&mut self, core: &mut Core, ring: &mut ClientRing, start: TscInstant, is_quiet: bool) {
+        core.sockets().release_held_replies();
+        let mut queue = std::mem::take(&mut core.sockets().clients.flush_queue);
         for index in queue.drain(..) {
-            self.flush_client(host, ring, index, start);
+            self.flush_client(core, ring, index, start);
         }
-        host.limiter().evict_clients();
-        let now_ms = host.env().now_ms();
-        let mut sockets = host.sockets();
+        core.limiter().evict_clients();
+        let now_ms = core.env.now_ms();
+        let mut sockets = core.sockets();
         // Clients may have been queued meanwhile.
         queue.append(&mut sockets.clients.flush_queue);
         sockets.clients.flush_queue = queue;
@@ -101,7 +96,7 @@ impl Flusher {
         }
         sockets.flush_mesh(ring);
         while let Some(index) = self.closed.pop_first() {
-            host.free_client(index);
+            core.free_client(index);
         }
     }
 
@@ -111,26 +106,20 @@ impl Flusher {
     }
 
     #[inline]
-    fn flush_client(
-        &mut self,
-        host: &mut impl ServeClients,
-        ring: &mut ClientRing,
-        index: u32,
-        start: TscInstant,
-    ) {
-        let clients = host.sockets().clients;
+    fn flush_client(&mut self, core: &mut Core, ring: &mut ClientRing, index: u32, start: TscInstant) {
+        let clients = core.sockets().clients;
         let Some(client) = clients.get_mut(index) else { return };
         let is_replica = client.is_replica();
         // It was queued after waiting clients were resumed, and its requests may have been waiting for that.
         if std::mem::take(&mut client.queued) && client.has_input() {
             clients.queue_flush(index);
         }
-        check_output(host, index);
+        check_output(core, index);
         if is_replica {
-            host.refill_replica(index);
+            core.refill_replica(index);
         }
-        let now_ms = host.env().now_ms();
-        let Sockets { clients, held_replies, scheduler, .. } = host.sockets();
+        let now_ms = core.env.now_ms();
+        let Sockets { clients, held_replies, scheduler, .. } = core.sockets();
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {
             if client.has_to_send() {

@@ -4,7 +4,7 @@ use commands::{CommandResult, Error, error};
 use resp::Proto;
 
 use crate::client::call::Call;
-use crate::cluster_node::maintenance::HasMaintenanceNotifier;
+use crate::core::Core;
 
 const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RESP3");
 
@@ -12,7 +12,7 @@ const NEEDS_RESP3: Error = Error::new("ERR Maintenance notifications require RES
 const ENDPOINT_TYPES: [&str; 5] = ["internal-ip", "internal-fqdn", "external-ip", "external-fqdn", "none"];
 
 /// CLIENT MAINT_NOTIFICATIONS ON | OFF [moving-endpoint-type type]
-pub fn notifications(host: &mut impl HasMaintenanceNotifier, call: &mut Call<'_>) -> CommandResult {
+pub fn notifications(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = &call.args;
     let has_type =
         args.len() == 5 && args.is(3, "moving-endpoint-type") && ENDPOINT_TYPES.iter().any(|t| args.is(4, t));
@@ -24,7 +24,7 @@ pub fn notifications(host: &mut impl HasMaintenanceNotifier, call: &mut Call<'_>
         return Err(NEEDS_RESP3);
     }
     // A client of the ingress knows no slots and no nodes.
-    host.maintenance_notifier().switch(call.client.session(), on && !call.client.is_ingress());
+    core.maintenance_notifier().switch(call.client.session(), on && !call.client.is_ingress());
     call.client.reply_mut().ok();
     Ok(())
 }

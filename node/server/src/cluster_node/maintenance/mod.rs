@@ -7,7 +7,6 @@ pub mod notify;
 use std::collections::HashSet;
 
 use cluster::{Cluster, SlotSet};
-pub use notify::HasMaintenanceNotifier;
 
 use crate::process::session::SessionId;
 

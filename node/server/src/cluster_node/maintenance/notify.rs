@@ -102,7 +102,7 @@ view! {
         cluster: &'a Cluster,
         maintenance: &'a mut Maintenance,
     }
-    pub trait HasMaintenanceNotifier { fn maintenance_notifier(&mut self); }
+    pub fn maintenance_notifier(&mut self);
 }
 
 impl MaintenanceNotifier<'_> {

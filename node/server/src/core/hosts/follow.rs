@@ -8,14 +8,10 @@ use commands::{CommandResult, Error};
 use config::Config;
 use rustls::ClientConfig;
 
-use crate::client::pause::{PauseReason, PauseScope, Resume};
-use crate::cluster_node::ClusterEvents;
-use crate::coordinator::Coordinate;
+use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
-use crate::ingress::follow::{self, FollowHost};
-use crate::prefetch::{HasPrefetcher, PrefetchBatch, PrefetchKey};
-use crate::replication::handlers::RoleCommandHost;
-use crate::replication::process::snapshot::JoinHost;
+use crate::ingress::follow;
+use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::replication::process::{Address, FailoverPlan};
 use crate::storage::StagedPart;
 use crate::{blocking, migration, replication, storage};
@@ -24,22 +20,25 @@ const ROLE_CHANGED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
 );
 
-impl RoleCommandHost for Core {
-    fn follow_standalone(&mut self, address: Option<Address>) -> CommandResult {
+impl Core {
+    /// Has the process follow the standalone server at `address`, or none.
+    pub fn follow_standalone(&mut self, address: Option<Address>) -> CommandResult {
         follow::set_master(self, address)
     }
 
-    fn take_over(&mut self) -> CommandResult {
+    /// Makes the process a master, because its own master asks for that.
+    pub fn take_over(&mut self) -> CommandResult {
         follow::take_over(self)
     }
 
-    fn fail_over(&mut self, plan: Option<FailoverPlan>) -> CommandResult {
+    /// Begins to hand the role of master to a replica of the process, or without a `plan` gives that up.
+    pub fn fail_over(&mut self, plan: Option<FailoverPlan>) -> CommandResult {
         follow::fail_over(self, plan)
     }
-}
 
-impl JoinHost for Core {
-    fn settle_all_keys(&mut self) -> bool {
+    /// Within a cross-core transaction: holds all cores, and brings the slots that are on their way to their new owners.
+    /// Returns false if a key may still be on two cores, or a core is loading or in the middle of a script.
+    pub fn settle_all_keys(&mut self) -> bool {
         let cores = self.all_cores();
         migration::collect_moving_slots(self, &cores);
         let is_unsettled = |core: &mut Core| {
@@ -50,14 +49,14 @@ impl JoinHost for Core {
         };
         !self.on_cores(&cores, is_unsettled).contains(&true) && !crate::ingress::has_copies(self)
     }
-}
 
-impl FollowHost for Core {
-    fn tls_to_master(&self) -> Option<Arc<ClientConfig>> {
+    /// How to connect to a master: with TLS, or without.
+    pub fn tls_to_master(&self) -> Option<Arc<ClientConfig>> {
         self.tls.to_master()
     }
 
-    fn adopt_role(&mut self, version: u64, config: Config) {
+    /// Takes the configuration in which `replicaof` has changed. A core that gets a new master ends its clients' waits.
+    pub fn adopt_role(&mut self, version: u64, config: Config) {
         if !config.replication.replicaof.is_empty() {
             blocking::end_all_waits(self, &ROLE_CHANGED);
             let waiting: Vec<_> = self.replication.waits().iter().map(|wait| wait.session).collect();
@@ -67,7 +66,8 @@ impl FollowHost for Core {
         self.publish_obstacles();
     }
 
-    fn pause_for_replica(&mut self, is_paused: bool) {
+    /// Begins or ends the pause of writes for FAILOVER.
+    pub fn pause_for_replica(&mut self, is_paused: bool) {
         if is_paused {
             self.pause.start(
                 PauseReason::ProcessFailover,
@@ -83,18 +83,21 @@ impl FollowHost for Core {
         self.publish_obstacles();
     }
 
-    fn is_monitored(&self) -> bool {
+    /// Whether MONITOR must be shown the commands.
+    pub fn is_monitored(&self) -> bool {
         self.monitors.are_fed()
     }
 
+    /// Loads the memory of the keys of these commands into the CPU cache.
     #[inline]
-    fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+    pub fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
         let (prefetcher, mut batch) = (self.prefetcher(), PrefetchBatch::default());
         keys.for_each(|(slot, key)| prefetcher.prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key)));
         prefetcher.prefetch_entries(&batch);
     }
 
-    fn install_part(&mut self, part: StagedPart) -> Result<(), String> {
+    /// Replaces the keys and the functions of this core.
+    pub fn install_part(&mut self, part: StagedPart) -> Result<(), String> {
         let counts = part.install(self)?;
         // That it has no keys must be saved too.
         self.data.add_dirty(counts.loaded + 1);
@@ -107,11 +110,13 @@ impl FollowHost for Core {
         Ok(())
     }
 
-    fn replace_aofs<R>(&mut self, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
+    /// See [`crate::storage::replace_aofs`].
+    pub fn replace_aofs<R>(&mut self, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
         storage::replace_aofs(self, replace)
     }
 
-    fn aof_positions(&self) -> Option<(u64, u64)> {
+    /// The position of this core's writes, and up to which its AOF is synced; `None` while the AOF is not on.
+    pub fn aof_positions(&self) -> Option<(u64, u64)> {
         let offset = self.replication.offset();
         Some((offset, self.aof.synced_offset(offset)?))
     }

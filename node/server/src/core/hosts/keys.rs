@@ -7,37 +7,32 @@ use base::{Slot, key_slot};
 use commands::Error;
 use resp::Reply;
 
-use crate::blocking::{HasWaiters, SlotTransfer, Unblock};
+use crate::blocking::SlotTransfer;
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
 use crate::core::Core;
-use crate::eviction::EvictionHost;
-use crate::ingress::HasAnswerer;
-use crate::keyspace::expiry::ExpiryHost;
-use crate::keyspace::{BulkChange, ChangeKeys, KeyEvents};
+use crate::keyspace::BulkChange;
 use crate::mesh::gates::Tickets;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
-use crate::propagation::Propagate;
 use crate::propagation::batch::{AOF, CORE_REPLICAS};
-use crate::pubsub::{HasPublisher, Publish};
-use crate::tracking::HasInvalidator;
 use crate::{migration, replication};
 
-impl ExpiryHost for Core {
-    fn is_keyspace_frozen(&self) -> bool {
+impl Core {
+    /// Whether no key may change now, for example because data is being loaded or a script is suspended.
+    pub fn is_keyspace_frozen(&self) -> bool {
         // A key that is deleted while MIGRATE sends it costs the replicas of the process a full synchronization.
         let is_migrating = self.propagation.journal().is_on() && self.migration.holds_writes();
         self.loading.is_loading() || self.scripting.is_busy() || is_migrating
     }
 
-    fn is_key_in_transit(&self, key: &[u8]) -> bool {
+    /// Whether MIGRATE is encoding `key`, so that its value must not change.
+    pub fn is_key_in_transit(&self, key: &[u8]) -> bool {
         self.migration.holds_key(key)
     }
-}
 
-impl Propagate for Core {
-    fn feed_targets(&mut self) {
+    /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
+    pub fn feed_targets(&mut self) {
         // MIGRATE may have brought the key, or its source may have just deleted it.
         if self.cluster.has_open_slots() && !self.propagation.is_sharing() {
             self.propagation.journal_mut().fence(self.mesh.gates());
@@ -55,8 +50,9 @@ impl Propagate for Core {
         }
     }
 
+    /// Adds what this core has collected to the stream of the process.
     #[inline]
-    fn publish_journal(&mut self) {
+    pub fn publish_journal(&mut self) {
         if self.propagation.journal().has_news() {
             let wake = |core| self.mesh.send(core, || Message::ShareStored);
             self.replication.publish_journal(
@@ -67,7 +63,8 @@ impl Propagate for Core {
         }
     }
 
-    fn seal_share(&mut self, tickets: &Tickets) {
+    /// Ends the share of this core in a transaction.
+    pub fn seal_share(&mut self, tickets: &Tickets) {
         let has_share = |ticket: &&Ticket| ticket.cores.contains(&self.env.index());
         self.aof.seal_share(tickets.aof.as_ref().filter(has_share));
         self.propagation.journal_mut().seal_share(tickets.stream.as_ref().filter(has_share));
@@ -75,7 +72,8 @@ impl Propagate for Core {
         self.propagation.set_step(None);
     }
 
-    fn update_recording(&mut self) {
+    /// Turns the recording of commands on if any target takes them, and off otherwise.
+    pub fn update_recording(&mut self) {
         let has_own_targets = self.replication.takes_commands() || self.aof.is_recording();
         let writes_process_stream =
             self.env.process().replication().has_backlog() && !self.data.is_imported();
@@ -83,16 +81,16 @@ impl Propagate for Core {
         self.propagation.journal_mut().switch(writes_process_stream);
         self.data.set_recording(has_own_targets || writes_process_stream || self.migration.takes_commands());
     }
-}
 
-impl Publish for Core {
-    fn publish_to_replicas(&mut self, words: &[&[u8]]) {
+    /// Adds a command that publishes a message to the replication stream of the process.
+    pub fn publish_to_replicas(&mut self, words: &[&[u8]]) {
         self.propagate_to_process(None, words);
     }
-}
 
-impl EvictionHost for Core {
-    fn not_counted_for_eviction(&self) -> u64 {
+    /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`). These are the buffers for
+    /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
+    /// Nor must keys be evicted because others are on their way to a sibling, or for buffers that have a limit of their own.
+    pub fn not_counted_for_eviction(&self) -> u64 {
         self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
             + self.replication.staged_bytes()
             // Like the pages that a forked child keeps.
@@ -105,13 +103,14 @@ impl EvictionHost for Core {
             + self.eviction.search_bytes()
     }
 
-    fn is_loading(&self) -> bool {
+    /// Whether the core is loading its keys. No file and no replica would learn of an eviction then.
+    pub fn is_loading(&self) -> bool {
         self.loading.is_loading()
     }
-}
 
-impl Unblock for Core {
-    fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
+    /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
+    /// `counts`: the command has run. For the copy of a wait, the client's core ends the wait when it gets the reply.
+    pub fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
         let offset = self.replication.offset();
         match context.reply_seq {
             Some(reply_seq) => self.answerer().answer(context.session, reply_seq, reply),
@@ -122,27 +121,28 @@ impl Unblock for Core {
         }
     }
 
-    fn end_wait_for_replicas(&mut self, session: SessionId, error: Option<&Error>) -> bool {
+    /// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
+    pub fn end_wait_for_replicas(&mut self, session: SessionId, error: Option<&Error>) -> bool {
         match error {
             Some(error) => replication::refuse_wait(self, session, error.clone()),
             None => replication::answer_wait(self, session),
         }
     }
 
-    fn blocked_command_failed(&mut self, session: SessionId, error: &Error) {
+    /// The blocked command of `session` has failed. If that client sends slots to this node, their import fails.
+    pub fn blocked_command_failed(&mut self, session: SessionId, error: &Error) {
         migration::fail_import_of(self, session, error);
     }
 
-    fn slot_transfer(&self, slot: Slot) -> SlotTransfer {
+    pub fn slot_transfer(&self, slot: Slot) -> SlotTransfer {
         SlotTransfer {
             is_sending: self.migration.holds_writes_in(slot),
             is_importing: self.migration.is_importing(slot),
         }
     }
-}
 
-impl KeyEvents for Core {
-    fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
+    /// The work of [`Core::notify_key_events`] when there are changes.
+    pub fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
         let selected = self.data.keys().selected();
         let expired = mem::take(&mut self.data.effects_mut().expired);
         for key in &expired {
@@ -168,17 +168,17 @@ impl KeyEvents for Core {
         self.data.effects_mut().touched = touched;
     }
 
-    fn update_event_recording(&mut self) {
+    /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
+    pub fn update_event_recording(&mut self) {
         self.data.effects_mut().listening = !self.watch.is_empty()
             || !self.blocked.is_empty()
             || self.migration.has_exports()
             || self.pubsub.wants_events(&self.env, &self.interests)
             || self.tracking.is_active();
     }
-}
 
-impl ChangeKeys for Core {
-    fn before_bulk_change(&mut self, change: BulkChange<'_>) {
+    /// Tells the observers of keys about a change before it is made.
+    pub fn before_bulk_change(&mut self, change: BulkChange<'_>) {
         match change {
             BulkChange::Databases => {
                 self.invalidator().invalidate_all();
@@ -189,7 +189,8 @@ impl ChangeKeys for Core {
         }
     }
 
-    fn propagate_deletion(&mut self, words: &[&[u8]]) {
+    /// Sends the command that repeats a deletion to the replicas and the append-only file.
+    pub fn propagate_deletion(&mut self, words: &[&[u8]]) {
         self.migration.deleted(&self.data, words);
         let is_internal = self.propagation.journal().is_on()
             && route::moves_key_of_sibling(&self.cluster, false, key_slot(words[1]));

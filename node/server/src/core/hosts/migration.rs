@@ -8,31 +8,26 @@ use crate::blocking;
 use crate::client::connection::Client;
 use crate::core::Core;
 use crate::defrag;
-use crate::migration::handlers::DeleteSlots;
-use crate::migration::{
-    AbortHost, BarrierHost, ExportHost, GiveSlots, HandoverHost, ImportFileHost, ImportHost, MigrateHost,
-    RequestHost, SyncSlotsHost, TransferHost,
-};
 use crate::process::session::SessionId;
 
-impl GiveSlots for Core {
-    fn shutdown_forbids_moves(&self) -> bool {
+impl Core {
+    /// Whether the process is shutting down. No move begins then: its keys would be in neither core's final snapshot.
+    pub fn shutdown_forbids_moves(&self) -> bool {
         self.shutdown.is_in_progress(&self.env)
     }
-}
 
-impl HandoverHost for Core {
-    fn fetch_memory(&mut self, from: u16, slots: Vec<Slot>) {
+    /// Brings the keys of `slots` into the memory near this core, if the sibling `from` is far from it.
+    pub fn fetch_memory(&mut self, from: u16, slots: Vec<Slot>) {
         defrag::fetch_memory(self, from, slots);
     }
 
-    fn offload_moved_restore(&self, session: SessionId) {
+    /// If the blocked command of `session`, which came with a slot, is a large RESTORE: has its payload decoded.
+    pub fn offload_moved_restore(&self, session: SessionId) {
         blocking::offload_restore(self, session);
     }
-}
 
-impl ImportHost for Core {
-    fn call_for_import(
+    /// Runs a command of the source like that of any client, but without asking who serves its slot.
+    pub fn call_for_import(
         &mut self,
         client: &mut Client,
         command: CommandRef,
@@ -42,13 +37,3 @@ impl ImportHost for Core {
         self.call(client, command, args, slot)
     }
 }
-
-impl AbortHost for Core {}
-impl BarrierHost for Core {}
-impl DeleteSlots for Core {}
-impl ExportHost for Core {}
-impl ImportFileHost for Core {}
-impl MigrateHost for Core {}
-impl RequestHost for Core {}
-impl SyncSlotsHost for Core {}
-impl TransferHost for Core {}

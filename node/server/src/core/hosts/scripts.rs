@@ -5,18 +5,18 @@ use commands::table::{CommandRef, ServerCommand};
 use commands::{Args, CommandResult};
 use resp::Reply;
 
-use crate::blocking::Unblock;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::command::{Demand, Execute, Obstacle};
+use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
 use crate::ingress::{admit_across_cores, check_script_write, run_data_across_cores, run_server_command};
-use crate::scripts::{Caller, Demotion, RemainingExec, ResumeScripts, RunScripts};
+use crate::scripts::{Caller, Demotion, RemainingExec};
 
-impl RunScripts for Core {
+impl Core {
+    /// Runs a data command on the keys of this core, or in a cross-core transaction on those of any core.
     #[inline]
-    fn run_data_for_script(
+    pub fn run_data_for_script(
         &mut self,
         reply: &mut Reply,
         command: CommandRef,
@@ -30,7 +30,8 @@ impl RunScripts for Core {
         }
     }
 
-    fn run_server_command_for_script(
+    /// Runs a server command, without counting it.
+    pub fn run_server_command_for_script(
         &mut self,
         client: &mut Client,
         kind: ServerCommand,
@@ -41,7 +42,8 @@ impl RunScripts for Core {
         run_server_command(self, client, kind, command, args, context)
     }
 
-    fn check_owners(
+    /// In a cross-core transaction: asks the owners of a command's keys whether it may run.
+    pub fn check_owners(
         &mut self,
         demand: Demand,
         args: &Args<'_>,
@@ -51,19 +53,20 @@ impl RunScripts for Core {
         check_script_write(self, demand, args).map_err(Obstacle::Route)
     }
 
-    fn is_out_of_memory(&self) -> bool {
+    /// Whether memory is over the limit and nothing can be evicted.
+    pub fn is_out_of_memory(&self) -> bool {
         self.eviction.is_out_of_memory()
     }
 
-    fn may_lack_functions(&self) -> bool {
+    /// Whether this core is a replica without a link, beside masters whose keys its clients of the ingress use.
+    pub fn may_lack_functions(&self) -> bool {
         self.replication.is_replica()
             && !self.replication.facts().link_up
             && !self.cluster.is_process_of_replicas()
     }
-}
 
-impl ResumeScripts for Core {
-    fn complete_request(
+    /// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits.
+    pub fn complete_request(
         &mut self,
         caller: Caller,
         reply: Reply,

@@ -3,47 +3,42 @@
 use commands::{CommandResult, Error};
 use config::Config;
 
-use crate::admin::config::Reconfigure;
-use crate::admin::debug::DebugHost;
-use crate::admin::info::ReadInfo;
-use crate::admin::report::Reports;
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::eviction::EvictionHost;
 use crate::scripts::handlers::function::Functions;
 use crate::storage;
 
-impl ReadInfo for Core {
-    fn memory_exempt_from_eviction(&self) -> u64 {
-        EvictionHost::not_counted_for_eviction(self)
+impl Core {
+    /// The bytes of this core that do not count toward `maxmemory`.
+    pub fn memory_exempt_from_eviction(&self) -> u64 {
+        Core::not_counted_for_eviction(self)
     }
-}
 
-impl Reports for Core {
-    fn function_stats(&self) -> Result<Functions, Error> {
+    /// The data of FUNCTION STATS. It is refused while a script of EVAL is suspended.
+    pub fn function_stats(&self) -> Result<Functions, Error> {
         Functions::collect(self)
     }
-}
 
-impl Reconfigure for Core {
-    fn switch_aof(&mut self, on: bool) -> Result<(), &'static str> {
+    /// Turns the append-only file of this core on or off. This can fail, so it comes before the change is committed.
+    pub fn switch_aof(&mut self, on: bool) -> Result<(), &'static str> {
         if on {
             self.env.process().aof_progress().begin_run();
         }
         storage::set_aof_enabled(self, on)
     }
 
-    fn reconfigure(&mut self, version: u64, config: Config) {
+    /// Makes all subjects of this core follow a new configuration.
+    pub fn reconfigure(&mut self, version: u64, config: Config) {
         self.adopt_config(version, config);
     }
-}
 
-impl DebugHost for Core {
-    fn debug_reload(&mut self, call: &mut Call<'_>) -> CommandResult {
+    /// DEBUG RELOAD
+    pub fn debug_reload(&mut self, call: &mut Call<'_>) -> CommandResult {
         storage::debug::reload(self, call)
     }
 
-    fn debug_load_aof(&mut self, call: &mut Call<'_>) -> CommandResult {
+    /// DEBUG LOADAOF
+    pub fn debug_load_aof(&mut self, call: &mut Call<'_>) -> CommandResult {
         storage::debug::load_aof(self, call)
     }
 }

@@ -9,9 +9,8 @@ use commands::{CommandResult, Error};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::transaction::EXEC_ABORT;
-use crate::exec::multi::{RunQueue, run_transaction};
-use crate::ingress::HasForwarder;
-use crate::keyspace::KeyEvents;
+use crate::core::Core;
+use crate::exec::multi::run_transaction;
 use crate::{ingress, keyspace};
 
 const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
@@ -21,11 +20,6 @@ const WATCH_IN_MULTI: Error = Error::new("ERR WATCH inside MULTI is not allowed"
 const EXEC_WITHOUT_MULTI: Error = Error::new("ERR EXEC without MULTI");
 
 const DISCARD_WITHOUT_MULTI: Error = Error::new("ERR DISCARD without MULTI");
-
-/// What it takes to watch keys, on this core and on its siblings.
-pub trait Watches: HasForwarder + KeyEvents {}
-
-impl<H: HasForwarder + KeyEvents> Watches for H {}
 
 /// MULTI
 pub fn multi(call: &mut Call<'_>) -> CommandResult {
@@ -38,72 +32,72 @@ pub fn multi(call: &mut Call<'_>) -> CommandResult {
 }
 
 /// WATCH key [key ...]
-pub fn watch(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
+pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.client.in_multi() {
         return Err(WATCH_IN_MULTI);
     }
     if call.client.is_ingress() {
-        return ingress::watch_on_process(host, call.client, call.command, call.args);
+        return ingress::watch_on_process(core, call.client, call.command, call.args);
     }
     call.client.open_transaction().watch_here();
     let session = call.client.session();
     for key in &call.args[1..] {
-        keyspace::watch_key(host, session, call.client.db(), key_slot(key), key);
+        keyspace::watch_key(core, session, call.client.db(), key_slot(key), key);
     }
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// UNWATCH
-pub fn unwatch(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
-    forget_watches(host, call.client);
+pub fn unwatch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    forget_watches(core, call.client);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// DISCARD
-pub fn discard(host: &mut impl Watches, call: &mut Call<'_>) -> CommandResult {
+pub fn discard(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(DISCARD_WITHOUT_MULTI);
     }
-    drop_transaction(host, call.client);
+    drop_transaction(core, call.client);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// Drops the queued commands and forgets the watched keys.
-pub fn drop_transaction(host: &mut impl Watches, client: &mut Client) {
-    forget_watches(host, client);
+pub fn drop_transaction(core: &mut Core, client: &mut Client) {
+    forget_watches(core, client);
     client.take_transaction();
 }
 
-fn forget_watches(host: &mut impl Watches, client: &mut Client) {
+fn forget_watches(core: &mut Core, client: &mut Client) {
     let Some(transaction) = client.transaction_mut() else { return };
     let watches = transaction.unwatch_here();
     for sibling in transaction.unwatch_siblings() {
-        host.forwarder().forget_remote(client, sibling);
+        core.forwarder().forget_remote(client, sibling);
     }
     if watches {
         let session = client.session();
-        keyspace::end_watches(host, session);
+        keyspace::end_watches(core, session);
     }
 }
 
 /// EXEC, which has been admitted (`exec::multi`).
-pub fn exec(host: &mut (impl Watches + RunQueue), call: &mut Call<'_>) -> CommandResult {
+pub fn exec(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.client.in_multi() {
         return Err(EXEC_WITHOUT_MULTI);
     }
     if call.client.transaction().is_some_and(|t| t.has_errors()) {
-        drop_transaction(host, call.client);
+        drop_transaction(core, call.client);
         return Err(EXEC_ABORT);
     }
     let Some(transaction) = call.client.take_transaction() else { return Ok(()) };
-    let changed_here = transaction.watches_here() && keyspace::end_watches(host, call.client.session());
+    let changed_here = transaction.watches_here() && keyspace::end_watches(core, call.client.session());
     if changed_here || transaction.has_changed_at_sibling() {
         call.client.reply_mut().null_array();
         return Ok(());
     }
-    run_transaction(host, call.client, *transaction);
+    run_transaction(core, call.client, *transaction);
     Ok(())
 }

@@ -14,72 +14,62 @@ use commands::Args;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use resp::Reply;
 
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions::{self, Authorize};
-use crate::client::push::HasPusher;
+use crate::client::permissions;
 use crate::client::transaction::{Queued, Transaction};
-use crate::command::Execute;
+use crate::core::Core;
 use crate::exec::write_deferred_pushes;
-use crate::propagation::Propagate;
-use crate::pubsub::HasPubSub;
-use crate::scripts::{Caller, DEMOTED, Demotion, HasInternalClient, HasScripts, RemainingExec};
-use crate::telemetry::HasTelemetry;
-
-/// What it takes to run the commands of a transaction.
-pub trait RunQueue: Execute + Authorize + Propagate + HasScripts + HasTelemetry {}
-
-impl<H: Execute + Authorize + Propagate + HasScripts + HasTelemetry> RunQueue for H {}
+use crate::scripts::{Caller, DEMOTED, Demotion, RemainingExec};
 
 /// Runs a transaction as one batch.
-fn run_transaction<H: RunQueue>(host: &mut H, client: &mut Client, transaction: Transaction) {
+fn run_transaction(core: &mut Core, client: &mut Client, transaction: Transaction) {
     // MULTI names no key, so its bytes are counted for the slot of EXEC.
-    host.telemetry_mut().add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
-    host.scripting_mut().begin_request(transaction.has_write_command());
-    host.begin_batch();
+    core.telemetry.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
+    core.scripting.begin_request(transaction.has_write_command());
+    core.begin_batch();
     client.reply_mut().array(transaction.queue().len());
     let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());
-    if !run_queue(host, client, &mut queue, slot, H::exec_context) {
+    if !run_queue(core, client, &mut queue, slot, Core::exec_context) {
         // The replies so far are in the client's buffer. The rest follows when the script has finished.
         let reply = Reply::new(client.proto());
-        host.scripting_mut().keep_exec(RemainingExec { queue, slot, reply, failure: None });
+        core.scripting.keep_exec(RemainingExec { queue, slot, reply, failure: None });
     }
 }
 
 /// Runs the commands of `queue` and ends their batch. Returns false if it has stopped at a script that was suspended.
-fn run_queue<H: RunQueue>(
-    host: &mut H,
+fn run_queue(
+    core: &mut Core,
     client: &mut Client,
     queue: &mut VecDeque<Queued>,
     slot: Option<Slot>,
-    context_of: impl Fn(&H, &Client) -> ExecContext,
+    context_of: impl Fn(&Core, &Client) -> ExecContext,
 ) -> bool {
     // A script of another client may be suspended. Commands that are allowed meanwhile do not wait for it.
-    let was_suspended = host.scripting().is_suspended();
+    let was_suspended = core.scripting.is_suspended();
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
         let args = &Args::from_buffers(&words, &queued.args);
         let mark = client.reply().mark();
-        let context = ExecContext { may_block: false, ..context_of(host, client) };
-        let outcome = permissions::permit_in_exec(host, client, queued.command, args)
-            .and_then(|()| host.call_once(client, queued.command, args, slot, context));
+        let context = ExecContext { may_block: false, ..context_of(core, client) };
+        let outcome = permissions::permit_in_exec(core, client, queued.command, args)
+            .and_then(|()| core.call_once(client, queued.command, args, slot, context));
         if let Err(error) = outcome {
-            host.telemetry_mut().fail(client.reply_mut(), mark, &error);
+            core.telemetry.fail(client.reply_mut(), mark, &error);
         }
-        if !was_suspended && host.scripting().is_suspended() {
+        if !was_suspended && core.scripting.is_suspended() {
             probe::mark(Mark::ScriptSuspendsExec);
             return false;
         }
     }
-    host.end_batch();
+    core.end_batch();
     true
 }
 
 /// Continues a transaction whose script has completed with `reply`. After a `demotion`, the rest fails. Returns the
 /// reply of the transaction, or `None` if another script was suspended.
 pub fn resume_transaction(
-    host: &mut (impl RunQueue + HasClients + HasPusher + HasPubSub + HasInternalClient),
+    core: &mut Core,
     caller: Caller,
     mut rest: RemainingExec,
     reply: &Reply,
@@ -90,7 +80,7 @@ pub fn resume_transaction(
         let mut failure = mem::replace(&mut rest.reply, Reply::new(reply.proto));
         for _ in &rest.queue {
             let mark = failure.mark();
-            host.telemetry_mut().fail(&mut failure, mark, &DEMOTED);
+            core.telemetry.fail(&mut failure, mark, &DEMOTED);
         }
         rest.failure = Some(failure);
     }
@@ -98,32 +88,27 @@ pub fn resume_transaction(
         rest.queue.clear();
     }
     let session = caller.context.session;
-    let is_own = session.core == host.env().index();
-    if let Some(mut client) = is_own.then(|| host.clients_mut().take(session)).flatten() {
-        let whole = run_rest(host, &mut client, caller, rest);
-        write_deferred_pushes(host, &mut client);
-        host.clients_mut().put(client);
+    let is_own = session.core == core.env.index();
+    if let Some(mut client) = is_own.then(|| core.clients.take(session)).flatten() {
+        let whole = run_rest(core, &mut client, caller, rest);
+        write_deferred_pushes(core, &mut client);
+        core.clients.put(client);
         return whole;
     }
     // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.
-    let Ok(mut client) = host.internal_client().take(caller.context) else {
-        host.end_batch();
+    let Ok(mut client) = core.internal_client().take(caller.context) else {
+        core.end_batch();
         return None;
     };
-    let whole = run_rest(host, &mut client, caller, rest);
-    host.internal_client().give(client);
+    let whole = run_rest(core, &mut client, caller, rest);
+    core.internal_client().give(client);
     whole
 }
 
-fn run_rest(
-    host: &mut impl RunQueue,
-    client: &mut Client,
-    caller: Caller,
-    mut rest: RemainingExec,
-) -> Option<Reply> {
+fn run_rest(core: &mut Core, client: &mut Client, caller: Caller, mut rest: RemainingExec) -> Option<Reply> {
     // The client's own buffer may hold earlier replies, so the transaction's reply is built in a separate one.
     mem::swap(client.reply_mut(), &mut rest.reply);
-    let is_complete = run_queue(host, client, &mut rest.queue, rest.slot, |_, client| ExecContext {
+    let is_complete = run_queue(core, client, &mut rest.queue, rest.slot, |_, client| ExecContext {
         db: client.db(),
         ..caller.context
     });
@@ -131,7 +116,7 @@ fn run_rest(
     if is_complete {
         return Some(rest.failure.unwrap_or(rest.reply));
     }
-    host.scripting_mut().keep_exec(rest);
+    core.scripting.keep_exec(rest);
     None
 }
 

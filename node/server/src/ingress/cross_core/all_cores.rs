@@ -13,38 +13,35 @@ use crate::client::exec_context::ExecContext;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::standalone;
-use crate::coordinator::{Coordinate, Cores};
+use crate::coordinator::Cores;
+use crate::core::Core;
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
-use crate::ingress::cross_core::{LocateKeys, RunAcrossCores};
-use crate::ingress::fan_out::{CollectReports, FanOut, Plan, plan_of, reply_merge, run_server_part};
+use crate::ingress::fan_out::{Plan, plan_of, reply_merge, run_server_part};
 use crate::mesh::sized_message::Parcel;
 use crate::pubsub;
-use crate::scripts::{HasInternalClient, with_internal_client};
+use crate::scripts::with_internal_client;
 
 /// Runs a command on whole databases.
-pub(super) fn run_on_all_keys(host: &mut impl RunAcrossCores, request: Request<'_>, merge: Merge) -> Outcome {
-    host.settle_moving_slots(&host.all_cores());
+pub(super) fn run_on_all_keys(core: &mut Core, request: Request<'_>, merge: Merge) -> Outcome {
+    core.settle_moving_slots(&core.all_cores());
     let counts_keys = matches!(merge, Merge::Sum | Merge::Join);
     let merge = match merge {
-        Merge::Random => ReplyMerge::RandomNonNull(host.random_mut().next_u64()),
-        _ => reply_merge(merge, host.env().config(), &Args::new(request.words)),
+        Merge::Random => ReplyMerge::RandomNonNull(core.random.next_u64()),
+        _ => reply_merge(merge, core.env.config(), &Args::new(request.words)),
     };
-    let (cores, parts) = run_on_each_core(host, request);
+    let (cores, parts) = run_on_each_core(core, request);
     let mut whole = PartialReply::new(merge, parts.len());
     let whole =
         parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into();
-    if counts_keys { without_copies(host, request, &cores, whole) } else { whole }
+    if counts_keys { without_copies(core, request, &cores, whole) } else { whole }
 }
 
 /// Runs a data command on all cores, as one call. Returns the cores whose keys the ingress shows, and their outcomes.
-pub(super) fn run_on_each_core(
-    host: &mut impl RunAcrossCores,
-    request: Request<'_>,
-) -> (Cores, Vec<Outcome>) {
-    let (coordinator, cores) = (host.env().index(), host.all_cores());
-    let parts = host.on_cores(&cores, |core| {
-        let is_first = core.env().index() == coordinator;
+pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>) -> (Cores, Vec<Outcome>) {
+    let (coordinator, cores) = (core.env.index(), core.all_cores());
+    let parts = core.on_cores(&cores, |core| {
+        let is_first = core.env.index() == coordinator;
         let request = if is_first { request } else { request.step(request.command, request.words) };
         let writes = request.command.has(table::WRITE);
         // A script that has written is not refused, but the keys of a replica are not its to change.
@@ -65,22 +62,22 @@ pub(super) fn run_on_each_core(
 
 /// Runs a server command. Within a cross-core transaction, one about the whole server runs on all cores.
 pub fn run_server_command(
-    host: &mut (impl FanOut + LocateKeys + HasInternalClient),
+    core: &mut Core,
     client: &mut Client,
     kind: ServerCommand,
     command: CommandRef,
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
-    if standalone::refuses(host.env(), context.origin, command) {
+    if standalone::refuses(&core.env, context.origin, command) {
         return Err(standalone::NO_CLUSTER);
     }
-    let coordinator = host.coordinator();
+    let coordinator = &core.coordinator;
     let reaches_siblings =
         coordinator.is_open() && coordinator.has_lock() && !command.has_rule(table::LOCAL_IN_TRANSACTION);
-    let merge = match reaches_siblings.then(|| plan_of(host.env(), command, args)).flatten() {
+    let merge = match reaches_siblings.then(|| plan_of(&core.env, command, args)).flatten() {
         None => {
-            return host.run_handler(&mut Call {
+            return core.run_handler(&mut Call {
                 client,
                 kind,
                 command,
@@ -89,65 +86,65 @@ pub fn run_server_command(
                 part: None,
             });
         }
-        Some(Plan::Report) => return report_of_all_cores(host, client, kind, args),
+        Some(Plan::Report) => return report_of_all_cores(core, client, kind, args),
         Some(Plan::Parts(merge)) => merge,
         // Only the part of the slot's owner succeeds.
         Some(Plan::SlotOwner(_)) => ReplyMerge::FirstSuccess,
     };
-    run_parts(host, client, kind, Request { command, words: args, proto: client.proto(), context }, merge);
+    run_parts(core, client, kind, Request { command, words: args, proto: client.proto(), context }, merge);
     Ok(())
 }
 
-fn report_of_all_cores<H: Coordinate + CollectReports>(
-    host: &mut H,
+fn report_of_all_cores(
+    core: &mut Core,
     client: &mut Client,
     command: ServerCommand,
     args: &Args<'_>,
 ) -> CommandResult {
     let (db, words): (_, &[&[u8]]) = (client.db(), args);
-    let collect = |core: &H, client: Option<&Client>| {
+    let collect = |core: &Core, client: Option<&Client>| {
         core.collect_report(ReportRequest { command, args: &Args::new(words), db, client, of_process: true })
     };
-    let mut report = collect(host, Some(client))?;
-    let parts = host.on_cores(&host.sibling_cores(), |core| Parcel::new(|| collect(core, None)));
+    let mut report = collect(core, Some(client))?;
+    let parts = core.on_cores(&core.sibling_cores(), |core| Parcel::new(|| collect(core, None)));
     parts.into_iter().flat_map(Parcel::open).for_each(|part| report.merge(part));
-    report.write(host, command, args, client.reply_mut())
+    report.write(core, command, args, client.reply_mut())
 }
 
 /// Runs a part of a server command on each core, and merges the replies.
-fn run_parts<H: FanOut + LocateKeys + HasInternalClient>(
-    host: &mut H,
+fn run_parts(
+    core: &mut Core,
     client: &mut Client,
     kind: ServerCommand,
     request: Request<'_>,
     merge: ReplyMerge,
 ) {
     let Request { command, words, proto, context } = request;
-    let run = |core: &mut H, client: &mut Client| {
+    let run = |core: &mut Core, client: &mut Client| {
         run_server_part(core, client, kind, command, &Args::new(words), (context.session, 0))
     };
-    let (own, mut cores) = (host.env().index(), host.claimed_cores());
+    let (own, mut cores) = (core.env.index(), core.claimed_cores());
     if kind == ServerCommand::Publish {
-        let subscribers = Cores::from_iter(host.env().process().subscribers(words[1]));
+        let subscribers = Cores::from_iter(core.env.process().subscribers(words[1]));
         cores.retain(|core| *core == own || subscribers.contains(core));
     }
     let mut merged = None;
     let mut whole = PartialReply::new(merge, cores.len());
     if command.has_rule(table::SNAPSHOT) {
-        host.settle_moving_slots(&cores);
+        core.settle_moving_slots(&cores);
     } else {
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);
         let earlier = mem::replace(client.reply_mut(), Reply::new(proto));
-        if let Err(error) = run(host, client) {
-            host.telemetry_mut().fail(client.reply_mut(), (0, 0), &error);
+        if let Err(error) = run(core, client) {
+            core.telemetry.fail(client.reply_mut(), (0, 0), &error);
         }
         merged = whole.add(&to_bytes(&mem::replace(client.reply_mut(), earlier)), proto);
     }
-    let parts = host.on_cores(&cores, |core| {
+    let parts = core.on_cores(&cores, |core| {
         let mut reply = Reply::new(proto);
         if let Err(error) = with_internal_client(core, &mut reply, context, run) {
-            core.telemetry_mut().fail(&mut reply, (0, 0), &error);
+            core.telemetry.fail(&mut reply, (0, 0), &error);
         }
         Parcel::new(|| to_bytes(&reply))
     });
@@ -156,6 +153,6 @@ fn run_parts<H: FanOut + LocateKeys + HasInternalClient>(
     );
     // Each core has delivered the message to its own subscribers. Other processes must receive it only once.
     if kind == ServerCommand::Publish {
-        pubsub::publish_to_peers(host, pubsub::Kind::Channel, words[1], words[2]);
+        pubsub::publish_to_peers(core, pubsub::Kind::Channel, words[1], words[2]);
     }
 }

@@ -9,12 +9,12 @@ use base::probe::{self, Mark};
 use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
-use crate::blocking::{Blocked, Unblock, WaitClaim, WaitResult, finish_blocked};
-use crate::client::permissions::{Authorize, permit_session};
+use crate::blocking::{Blocked, WaitClaim, WaitResult, finish_blocked};
+use crate::client::permissions::permit_session;
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Miss, distinct};
-use crate::ingress::cross_core::RunAcrossCores;
+use crate::core::Core;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate};
 use crate::ingress::cross_core::{replies_wait_for_siblings, whole};
@@ -23,19 +23,15 @@ use crate::mesh::sized_message::Parcel;
 use crate::process::session::SessionId;
 
 /// Blocks a command, or brings its wait up to date with the owners of its keys.
-pub(super) fn block_across_cores(
-    host: &mut impl RunAcrossCores,
-    request: Request<'_>,
-    block: &Block,
-) -> CommandResult {
+pub(super) fn block_across_cores(core: &mut Core, request: Request<'_>, block: &Block) -> CommandResult {
     let Request { command, words, proto, context } = request;
     let (session, keys): (_, Words<'_>) = (context.session, block.keys.iter().map(|key| &key[..]).collect());
-    let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let (number, serial, claim, earlier) = host.visit_core(session.core, |home| {
-        let claim = home.blocked().get(session).and_then(Blocked::claim).cloned();
-        let serial = home.blocked().get(session).map(Blocked::serial);
-        let serial = serial.unwrap_or_else(|| home.blocked_mut().new_serial());
-        let (number, cores) = home.blocked_mut().cross_core_wait(session);
+    let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
+    let (number, serial, claim, earlier) = core.visit_core(session.core, |home| {
+        let claim = home.blocked.get(session).and_then(Blocked::claim).cloned();
+        let serial = home.blocked.get(session).map(Blocked::serial);
+        let serial = serial.unwrap_or_else(|| home.blocked.new_serial());
+        let (number, cores) = home.blocked.cross_core_wait(session);
         (number, serial, claim, Parcel::new(|| cores.to_vec()))
     });
     claim.iter().for_each(WaitClaim::settle);
@@ -43,10 +39,10 @@ pub(super) fn block_across_cores(
     let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
     // A core that has lost its keys runs the wait again by itself.
     let mut held = cores.clone();
-    held.retain(|core| *core == session.core || host.coordinator().has_claimed(*core));
-    host.visit_cores(&held, |core| {
-        let is_home = core.env().index() == session.core;
-        let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.env().index());
+    held.retain(|core_index| *core_index == session.core || core.coordinator.has_claimed(*core_index));
+    core.visit_cores(&held, |core| {
+        let is_home = core.env.index() == session.core;
+        let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.env.index());
         let block = Block {
             keys: copies(own.map(|(key, _)| key)),
             deadline_ms: block.deadline_ms.filter(|_| is_home),
@@ -55,35 +51,35 @@ pub(super) fn block_across_cores(
         let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context)
             .sharing(serial, claim.clone());
         let wait = if is_home { wait.at_home(number, cores.to_vec()) } else { wait.into_copy(number) };
-        core.blocked_mut().add_cross_core(session, wait);
+        core.blocked.add_cross_core(session, wait);
         core.update_event_recording();
     });
     Ok(())
 }
 
-/// Within a cross-core transaction: runs the command of the wait that is due on `core` again, if its client still waits. It
+/// Within a cross-core transaction: runs the command of the wait that is due on `core_index` again, if its client still waits. It
 /// stays due if another coordinator has one of its cores.
-pub fn rerun_cross_core_wait<H: RunAcrossCores + Authorize + Unblock>(host: &mut H, core: u16) {
-    let Some(session) = host.visit_core(core, |core| Some(core.blocked_mut().next_due()?.0)) else { return };
-    let take = |host: &mut H| {
-        let is_taken = host.coordinator().miss() != Some(Miss::Taken);
+pub fn rerun_cross_core_wait(core: &mut Core, core_index: u16) {
+    let Some(session) = core.visit_core(core_index, |core| Some(core.blocked.next_due()?.0)) else { return };
+    let take = |core: &mut Core| {
+        let is_taken = core.coordinator.miss() != Some(Miss::Taken);
         if is_taken {
-            host.visit_core(core, |core| core.blocked_mut().take_due_of(session));
+            core.visit_core(core_index, |core| core.blocked.take_due_of(session));
         }
         is_taken
     };
-    if !host.reach(&[session.core]) {
-        if take(host) {
-            host.blocked_mut().postpone(session);
+    if !core.reach(&[session.core]) {
+        if take(core) {
+            core.blocked.postpone(session);
         }
         return;
     }
-    let wait = host.visit_core(session.core, |home| {
-        let wait = home.blocked().get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
+    let wait = core.visit_core(session.core, |home| {
+        let wait = home.blocked.get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
         Parcel::new(|| wait.map(Blocked::copied))
     });
     let Some(wait) = wait.open() else {
-        take(host);
+        take(core);
         return;
     };
     probe::mark(Mark::CrossCoreWaitRunsAgain);
@@ -92,18 +88,18 @@ pub fn rerun_cross_core_wait<H: RunAcrossCores + Authorize + Unblock>(host: &mut
     let (args, mut reply) = (&Args::new(&words), Reply::new(wait.proto()));
     // As with a wait in one slot, a lack of memory does not end it.
     let flags = command.flags & !commands::table::DENYOOM;
-    let admitted = admit_across_cores(host, Demand::request(command, flags), args, context)
-        .and_then(|()| whole::check_command(host, command, args).map_err(Obstacle::Route));
-    if !take(host) {
+    let admitted = admit_across_cores(core, Demand::request(command, flags), args, context)
+        .and_then(|()| whole::check_command(core, command, args).map_err(Obstacle::Route));
+    if !take(core) {
         return;
     }
     let admitted = match admitted {
-        Err(Obstacle::Later | Obstacle::State(_)) => return host.blocked_mut().postpone(session),
+        Err(Obstacle::Later | Obstacle::State(_)) => return core.blocked.postpone(session),
         // The owners of its keys are held now, unless one has refused.
         Ok(()) if wait.has_ended() => return,
         Err(Obstacle::Route(_)) if wait.claim().is_some_and(|claim| !claim.take()) => return,
         Err(Obstacle::Route(error)) => Err(error),
-        Ok(()) => host
+        Ok(()) => core
             .visit_core(session.core, |home| {
                 let permitted = permit_session(home, context, command, &Args::new(&words));
                 Parcel::new(|| permitted.clone())
@@ -111,22 +107,22 @@ pub fn rerun_cross_core_wait<H: RunAcrossCores + Authorize + Unblock>(host: &mut
             .open(),
     };
     let (outcome, end) = match admitted {
-        Ok(()) => (run_data_across_cores(host, &mut reply, command, args, context), WaitResult::Ran),
-        Err(error) => (host.telemetry_mut().reject_command(command, error), WaitResult::Refused),
+        Ok(()) => (run_data_across_cores(core, &mut reply, command, args, context), WaitResult::Ran),
+        Err(error) => (core.telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
-        host.telemetry_mut().fail(&mut reply, (0, 0), &error);
+        core.telemetry.fail(&mut reply, (0, 0), &error);
     }
     if !reply.is_empty() {
-        finish_wait(host, session, &to_bytes(&reply), end);
+        finish_wait(core, session, &to_bytes(&reply), end);
     }
 }
 
 /// Gives the client its reply, behind the append-only files and the replicas of the cores that took part.
-fn finish_wait(host: &mut (impl RunAcrossCores + Unblock), session: SessionId, resp: &[u8], end: WaitResult) {
-    let commits = if replies_wait_for_siblings(host.env()) { host.coordinator().held_count() } else { 0 };
-    let commit = host.visit_core(session.core, |home| {
-        let reserve = || home.clients_mut().reserve_reply_of(session, ReplyEntry::Commit(commits));
+fn finish_wait(core: &mut Core, session: SessionId, resp: &[u8], end: WaitResult) {
+    let commits = if replies_wait_for_siblings(&core.env) { core.coordinator.held_count() } else { 0 };
+    let commit = core.visit_core(session.core, |home| {
+        let reserve = || home.clients.reserve_reply_of(session, ReplyEntry::Commit(commits));
         let commit = (commits > 0).then(reserve).flatten();
 
         let mut reply = Reply::default();
@@ -135,6 +131,6 @@ fn finish_wait(host: &mut (impl RunAcrossCores + Unblock), session: SessionId, r
         commit
     });
     if let Some(reply_seq) = commit {
-        host.request_commits(session, reply_seq);
+        core.request_commits(session, reply_seq);
     }
 }

@@ -15,7 +15,7 @@ use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::route::{self, KeySlots};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
-use crate::ingress::cross_core::RunAcrossCores;
+use crate::core::Core;
 use crate::ingress::cross_core::all_cores::run_on_all_keys;
 use crate::ingress::cross_core::blocked::block_across_cores;
 use crate::ingress::cross_core::lend::run_with_lent_keys;
@@ -75,76 +75,76 @@ pub(in crate::ingress) fn copies(words: impl IntoIterator<Item = impl AsRef<[u8]
 
 /// Runs a data command that was admitted, on whichever cores have its keys.
 pub fn run_data_across_cores(
-    host: &mut impl RunAcrossCores,
+    core: &mut Core,
     reply: &mut Reply,
     command: CommandRef,
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
     let request = Request { command, words: args, proto: reply.proto, context };
-    match confirmed_slot(host, command, args).filter(|_| !context.may_block) {
-        Some((slot, core)) if core == host.env().index() => {
-            return host.run_data(reply, command, args, Some(slot), context);
+    match confirmed_slot(core, command, args).filter(|_| !context.may_block) {
+        Some((slot, core_index)) if core_index == core.env.index() => {
+            return core.run_data(reply, command, args, Some(slot), context);
         }
         // It is a call of a script or of EXEC, whose batch is open.
-        Some((_, core)) if host.in_batch() => {
-            reply.raw(&run_at(host, core, request).resp);
+        Some((_, core_index)) if core.in_batch() => {
+            reply.raw(&run_at(core, core_index, request).resp);
             return Ok(());
         }
         _ => {}
     }
     let keys = keys_of(command, args);
-    let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let first = owners.first().copied().unwrap_or(host.env().index());
+    let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
+    let first = owners.first().copied().unwrap_or(core.env.index());
     let on_one_core =
         owners.iter().all(|core| *core == first) && !command.has_patterns(args) && !command.is_on_all_keys();
-    if on_one_core && first == host.env().index() && !(context.may_block && command.has(table::BLOCKING)) {
-        return host.run_data(reply, command, args, slot_of(command, args), context);
+    if on_one_core && first == core.env.index() && !(context.may_block && command.has(table::BLOCKING)) {
+        return core.run_data(reply, command, args, slot_of(command, args), context);
     }
-    host.begin_batch();
+    core.begin_batch();
     let outcome = match command.cross_core {
-        _ if on_one_core => Ok(run_at(host, first, request)),
-        CrossCore::Database(merge) => Ok(run_on_all_keys(host, request, merge)),
-        CrossCore::Scan => Ok(scan_cores(host, request)),
-        CrossCore::Split(split) => Ok(run_in_pieces(host, request, split, &owners)),
-        _ => run_with_lent_keys(host, request, &keys, &owners),
+        _ if on_one_core => Ok(run_at(core, first, request)),
+        CrossCore::Database(merge) => Ok(run_on_all_keys(core, request, merge)),
+        CrossCore::Scan => Ok(scan_cores(core, request)),
+        CrossCore::Split(split) => Ok(run_in_pieces(core, request, split, &owners)),
+        _ => run_with_lent_keys(core, request, &keys, &owners),
     };
-    host.end_batch();
+    core.end_batch();
     let Outcome { resp, block } = outcome?;
     reply.raw(&resp);
-    block.map_or(Ok(()), |block| block_across_cores(host, request, &block))
+    block.map_or(Ok(()), |block| block_across_cores(core, request, &block))
 }
 
-/// Runs a command whose keys are all on `core`.
-pub(super) fn run_at(host: &mut impl RunAcrossCores, core: u16, request: Request<'_>) -> Outcome {
-    host.visit_core(core, |core| run_as_job(core, request, &mut |_| ())).open()
+/// Runs a command whose keys are all on `core_index`.
+pub(super) fn run_at(core: &mut Core, core_index: u16, request: Request<'_>) -> Outcome {
+    core.visit_core(core_index, |core| run_as_job(core, request, &mut |_| ())).open()
 }
 
 /// Runs a command here, as a job. `amend` may change its effects.
-pub(super) fn run_as_job<H: RunAcrossCores>(
-    host: &mut H,
+pub(super) fn run_as_job(
+    core: &mut Core,
     request: Request<'_>,
-    amend: &mut dyn FnMut(&mut H),
+    amend: &mut dyn FnMut(&mut Core),
 ) -> Parcel<Outcome> {
     let Request { command, words, proto, context } = request;
     let (args, mut reply, mut block) =
-        (&Args::new(words), Reply::with_buffer(host.clients_mut().take_buffer(), proto), None);
-    let (mark, noted) = (reply.mark(), host.telemetry().log_mark());
-    let ran = host.run_data_then(&mut reply, command, args, slot_of(command, args), context, |core| {
-        block = core.data_mut().effects_mut().block.take();
+        (&Args::new(words), Reply::with_buffer(core.clients.take_buffer(), proto), None);
+    let (mark, noted) = (reply.mark(), core.telemetry.log_mark());
+    let ran = core.run_data_then(&mut reply, command, args, slot_of(command, args), context, |core| {
+        block = core.data.effects_mut().block.take();
         amend(core);
     });
     if let Err(error) = ran {
-        host.telemetry_mut().fail(&mut reply, mark, &error);
+        core.telemetry.fail(&mut reply, mark, &error);
     }
-    host.log_clients().set_log_client(context.session, noted);
+    core.log_clients().set_log_client(context.session, noted);
     let copy = |block: &Block| Block {
         keys: copies(&block.keys),
         resume: block.resume.as_ref().map(copies),
         ..*block
     };
     let outcome = Parcel::new(|| Outcome { resp: to_bytes(&reply), block: block.as_ref().map(copy) });
-    host.clients_mut().give_buffer(reply.into_buffer());
+    core.clients.give_buffer(reply.into_buffer());
     outcome
 }
 
@@ -181,18 +181,13 @@ impl<'a> SplitCommand<'a> {
 }
 
 /// Runs the command on each core with the keys of that core.
-fn run_in_pieces<H: RunAcrossCores>(
-    host: &mut H,
-    request: Request<'_>,
-    split: Split,
-    owners: &[u16],
-) -> Outcome {
+fn run_in_pieces(core: &mut Core, request: Request<'_>, split: Split, owners: &[u16]) -> Outcome {
     let Some(parts) = SplitCommand::new(split, request.words, owners) else {
-        return run_at(host, host.env().index(), request);
+        return run_at(core, core.env.index(), request);
     };
-    let run_piece = |core: &mut H, counts: bool| {
+    let run_piece = |core: &mut Core, counts: bool| {
         let context = ExecContext { counts, ..request.context };
-        parts.with_words(core.env().index(), |words| {
+        parts.with_words(core.env.index(), |words| {
             run_as_job(core, Request { words, context, ..request }, &mut |_| ())
         })
     };
@@ -205,28 +200,28 @@ fn run_in_pieces<H: RunAcrossCores>(
     };
     if is_conditional {
         // If the condition fails on one core, the reply of that core is the whole outcome.
-        let fails = |core: &mut H| {
-            let mut items = parts.items_of(core.env().index());
+        let fails = |core: &mut Core| {
+            let mut items = parts.items_of(core.env.index());
             if matches!(split.condition, Condition::Assignable) {
                 // Looking for a key removes it if it has expired.
                 let words =
                     Vec::from_iter(items.inspect(|item| _ = key_exists(core, item[0])).flatten().copied());
-                return commands::fails_to_assign(core.data().keys(), core.data().settings(), &words);
+                return commands::fails_to_assign(core.data.keys(), core.data.settings(), &words);
             }
             items.any(|item| {
                 key_exists(core, item[0]) != (split.condition == Condition::ByOption && has(b"xx"))
             })
         };
-        let failed = host.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
+        let failed = core.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
         if let Some(place) = failed.iter().position(|fails| *fails) {
-            return host.on_core(cores[place], |core| run_piece(core, true)).open();
+            return core.on_core(cores[place], |core| run_piece(core, true)).open();
         }
     }
-    let job = |core: &mut H| run_piece(core, core.env().index() == cores[0]);
+    let job = |core: &mut Core| run_piece(core, core.env.index() == cores[0]);
     let pieces = if owners.len() < PARALLEL_KEYS_MIN {
-        host.visit_cores(&cores, job)
+        core.visit_cores(&cores, job)
     } else {
-        host.on_cores(&cores, job)
+        core.on_cores(&cores, job)
     };
     let pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
     let replies: Vec<(u16, &[u8])> =

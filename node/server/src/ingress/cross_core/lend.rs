@@ -20,13 +20,12 @@ use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::{CROSS_SLOT, TRY_AGAIN};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
-use crate::ingress::cross_core::RunAcrossCores;
+use crate::core::Core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job, run_at};
 use crate::ingress::cross_core::locate::locate;
-use crate::keyspace::{HasData, in_database, key_exists, with_expired_keys};
+use crate::keyspace::{in_database, key_exists, with_expired_keys};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
-use crate::propagation::Propagate;
 
 /// The slots of a command, each with its owner and the place of its table while that is lent.
 struct Loans(BTreeMap<Slot, (u16, Mutex<SlotTable>)>);
@@ -50,18 +49,18 @@ impl Loans {
 }
 
 /// Runs a command whose `named` keys are on the cores `owners`.
-pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
-    host: &mut H,
+pub(super) fn run_with_lent_keys(
+    core: &mut Core,
     request: Request<'_>,
     named: &[&[u8]],
     owners: &[u16],
 ) -> Result<Outcome, Error> {
     let Request { command, context, .. } = request;
-    let unnamed = keys_of_patterns(host, request, owners[0]);
+    let unnamed = keys_of_patterns(core, request, owners[0]);
     let keys: Vec<&[u8]> = named.iter().copied().chain(unnamed.iter().map(Vec::as_slice)).collect();
-    let owners = locate(host, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
+    let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let (loans, mut lenders) = (Loans::new(&keys, &owners)?, distinct(owners.iter().copied()));
-    let existing = host.visit_cores(&lenders, |core| prepare_keys(core, request, &keys, &owners));
+    let existing = core.visit_cores(&lenders, |core| prepare_keys(core, request, &keys, &owners));
     let written = written_key(command, request.words)?;
     let place = match written {
         Some(key) => keys.iter().position(|one| *one == key),
@@ -69,50 +68,50 @@ pub(super) fn run_with_lent_keys<H: RunAcrossCores>(
     };
     let borrower = owners[place.unwrap_or(0)];
     lenders.retain(|core| *core != borrower);
-    let exchange = |core: &mut H| {
+    let exchange = |core: &mut Core| {
         in_database(core, context.db, |core| {
-            let index = core.env().index();
+            let index = core.env.index();
             loans.each(
                 |owner| owner == index,
-                |slot, table| core.data_mut().keys_mut().exchange_uncounted(slot, table),
+                |slot, table| core.data.keys_mut().exchange_uncounted(slot, table),
             );
         })
     };
-    host.visit_cores(&lenders, exchange);
-    let (outcome, rest, is_replicated) = host.visit_core(borrower, |core| {
+    core.visit_cores(&lenders, exchange);
+    let (outcome, rest, is_replicated) = core.visit_core(borrower, |core| {
         in_database(core, context.db, |core| run_borrowing(core, request, &loans, written))
     });
-    host.visit_cores(&lenders, exchange);
+    core.visit_cores(&lenders, exchange);
     if let Some(OwnersPart { words, event }) = rest.open() {
         let words: Words<'_> = words.iter().map(Vec::as_slice).collect();
         let step = request.step(table::find(words[0]).expect("handlers name commands of the table"), &words);
-        host.visit_core(loans.0[&key_slot(words[1])].0, |core| {
+        core.visit_core(loans.0[&key_slot(words[1])].0, |core| {
             let outcome = run_as_job(core, step, &mut |core| {
                 let first =
-                    core.data_mut().effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
+                    core.data.effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
                 first.into_iter().for_each(|(_, name)| *name = event);
-                core.propagation_mut().mute_journal(is_replicated);
+                core.propagation.mute_journal(is_replicated);
             });
-            core.propagation_mut().mute_journal(false);
+            core.propagation.mute_journal(false);
             outcome
         })
         .open();
     }
     let outcome = outcome.open();
     if command.cross_core == CrossCore::Lend(Lend::EachStream) && !outcome.resp.starts_with(b"-") {
-        return Ok(read_each_stream(host, request, &owners).unwrap_or(outcome));
+        return Ok(read_each_stream(core, request, &owners).unwrap_or(outcome));
     }
     Ok(outcome)
 }
 
 /// The keys that SORT reads by its patterns. `owner` has the key that it sorts.
-fn keys_of_patterns(host: &mut impl RunAcrossCores, request: Request<'_>, owner: u16) -> Vec<Vec<u8>> {
+fn keys_of_patterns(core: &mut Core, request: Request<'_>, owner: u16) -> Vec<Vec<u8>> {
     if !request.command.has_patterns(&Args::new(request.words)) {
         return Vec::new();
     }
-    let keys = host.visit_core(owner, |core| {
+    let keys = core.visit_core(owner, |core| {
         let sorted =
-            core.data().keys().get_in(request.context.db, key_slot(request.words[1]), request.words[1]);
+            core.data.keys().get_in(request.context.db, key_slot(request.words[1]), request.words[1]);
         Parcel::new(|| sorted.map(|entry| commands::keys_of_patterns(&Args::new(request.words), entry)))
     });
     keys.open().unwrap_or_default()
@@ -120,53 +119,46 @@ fn keys_of_patterns(host: &mut impl RunAcrossCores, request: Request<'_>, owner:
 
 /// Does for this core's keys what only their owner can: deletes the expired ones, and remembers who has read them.
 /// Returns the place of the first one that exists.
-fn prepare_keys(
-    host: &mut impl RunAcrossCores,
-    request: Request<'_>,
-    keys: &[&[u8]],
-    owners: &[u16],
-) -> Option<usize> {
-    let (Request { command, context, .. }, index) = (request, host.env().index());
+fn prepare_keys(core: &mut Core, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
+    let (Request { command, context, .. }, index) = (request, core.env.index());
     let own = || (0..keys.len()).filter(|place| owners[*place] == index);
     let first =
-        in_database(host, context.db, |core| own().filter(|place| key_exists(core, keys[*place])).min());
+        in_database(core, context.db, |core| own().filter(|place| key_exists(core, keys[*place])).min());
     if context.tracks && command.has(table::READONLY) {
-        own().for_each(|place| host.tracking_mut().remember(keys[place], context.session));
-        host.update_event_recording();
+        own().for_each(|place| core.tracking.remember(keys[place], context.session));
+        core.update_event_recording();
     }
     first
 }
 
 /// Also returns what is left for the owner of a lent key, and whether the replicas of the process got the whole command.
 fn run_borrowing(
-    host: &mut impl RunAcrossCores,
+    core: &mut Core,
     request: Request<'_>,
     loans: &Loans,
     written: Option<&[u8]>,
 ) -> (Parcel<Outcome>, Parcel<Option<OwnersPart>>, bool) {
-    let (index, request) = (
-        host.env().index(),
-        Request { context: ExecContext { tracks: false, ..request.context }, ..request },
-    );
+    let (index, request) =
+        (core.env.index(), Request { context: ExecContext { tracks: false, ..request.context }, ..request });
     loans.each(
         |owner| owner != index,
-        |slot, table| host.data_mut().keys_mut().borrow_table(slot, std::mem::take(table)),
+        |slot, table| core.data.keys_mut().borrow_table(slot, std::mem::take(table)),
     );
     // An expired key that its owner has not deleted must stay in the lent table.
-    let mode = if host.data().is_replaying() { ExpiredKeys::Keep } else { ExpiredKeys::Hide };
-    let outcome = with_expired_keys(host, mode, |core| {
+    let mode = if core.data.is_replaying() { ExpiredKeys::Keep } else { ExpiredKeys::Hide };
+    let outcome = with_expired_keys(core, mode, |core| {
         run_as_job(core, request, &mut |core| {
             written.into_iter().for_each(|key| propagate_result(core, request, key))
         })
     });
-    loans.each(|owner| owner != index, |slot, table| *table = host.data_mut().keys_mut().return_table(slot));
-    let rest = host.data_mut().effects_mut().owners_part.take();
-    (outcome, Parcel::new(|| rest.clone()), host.propagation_mut().mute_journal(false))
+    loans.each(|owner| owner != index, |slot, table| *table = core.data.keys_mut().return_table(slot));
+    let rest = core.data.effects_mut().owners_part.take();
+    (outcome, Parcel::new(|| rest.clone()), core.propagation.mute_journal(false))
 }
 
 /// Propagates the value of `key` in place of the command that has just written it.
-fn propagate_result(host: &mut (impl HasData + Propagate), request: Request<'_>, key: &[u8]) {
-    let effects = host.data_mut().effects_mut();
+fn propagate_result(core: &mut Core, request: Request<'_>, key: &[u8]) {
+    let effects = core.data.effects_mut();
     if !effects.recording || effects.dirty == 0 && effects.owners_part.is_none() {
         return;
     }
@@ -177,25 +169,25 @@ fn propagate_result(host: &mut (impl HasData + Propagate), request: Request<'_>,
         && effects.expired.is_empty()
         && !command.has_patterns(&Args::new(request.words))
     {
-        host.propagate_to_process(Some(request.context.db), request.words);
-        host.propagation_mut().mute_journal(true);
+        core.propagate_to_process(Some(request.context.db), request.words);
+        core.propagation.mute_journal(true);
     }
     if has_own_commands {
         return;
     }
-    host.data_mut().effects_mut().propagate_nothing();
+    core.data.effects_mut().propagate_nothing();
     let other =
         commands::other_database(&request.command, &Args::new(request.words)).map(|(db, _)| db as u16);
-    in_database(host, other.unwrap_or(request.context.db), |core| core.propagate_value(key));
+    in_database(core, other.unwrap_or(request.context.db), |core| core.propagate_value(key));
 }
 
 /// A valid XREADGROUP: reads each stream on its own core. `None` if none has anything.
-fn read_each_stream(host: &mut impl RunAcrossCores, request: Request<'_>, owners: &[u16]) -> Option<Outcome> {
+fn read_each_stream(core: &mut Core, request: Request<'_>, owners: &[u16]) -> Option<Outcome> {
     let (options, streams) = request.words.split_at(request.words.len() - 2 * owners.len());
     let (mut count, mut items) = (0, Vec::new());
     for (place, owner) in owners.iter().enumerate() {
         let words = [options, &[streams[place], streams[owners.len() + place]]].concat();
-        let outcome = run_at(host, *owner, request.step(request.command, &words));
+        let outcome = run_at(core, *owner, request.step(request.command, &words));
         if let Some(reply) = outcome.parsed()
             && matches!(reply.header(), ReplyHeader::Array(1) | ReplyHeader::Map(1))
         {

@@ -14,15 +14,16 @@ use smallvec::SmallVec;
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::{MAY_WRITE, Pause};
 use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
-use crate::command::{Admit, Demand, Obstacle};
-use crate::coordinator::{Coordinate, Cores, distinct};
+use crate::command::{Demand, Obstacle};
+use crate::coordinator::{Cores, distinct};
+use crate::core::Core;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::fan_out::plan_of;
 use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
-use crate::scripts::{HasScripts, Scripting};
+use crate::scripts::Scripting;
 use crate::storage::LOADING;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
@@ -51,16 +52,7 @@ view! {
         scripting: &'a Scripting,
         migration: &'a Migration,
     }
-    pub trait HasLocator { fn locator(&self); }
-}
-
-/// Finds the owners of keys, and asks them whether a command may run.
-pub trait LocateKeys: HasLocator + HasScripts + Coordinate + Admit {
-    /// Takes the slots that siblings have handed over to this core, ahead of its other messages.
-    fn adopt_arrived_slots(&mut self);
-
-    /// Brings the slots that are on their way between `cores` to their new owners.
-    fn settle_moving_slots(&mut self, cores: &[u16]);
+    pub fn locator(&self);
 }
 
 impl<'a> Locator<'a> {
@@ -177,48 +169,48 @@ pub fn counts_moving_keys(env: &Env, command: CommandRef) -> bool {
 
 /// Asks the cores that a command needs whether it may run.
 pub fn admit_across_cores(
-    host: &mut impl LocateKeys,
+    core: &mut Core,
     demand: Demand,
     args: &Args<'_>,
     context: ExecContext,
 ) -> Result<(), Obstacle> {
     let (command, question) =
-        (demand.command, Question { coordinator: host.env().index(), demand, context, is_unmoved: false });
-    if confirmed_slot(host, command, args).is_some() {
+        (demand.command, Question { coordinator: core.env.index(), demand, context, is_unmoved: false });
+    if confirmed_slot(core, command, args).is_some() {
         return Ok(());
     }
     // It could write here, and then come to a core that refuses it.
-    if command.is_script() && demand.may_refuse && host.env().process().is_starting() {
+    if command.is_script() && demand.may_refuse && core.env.process().is_starting() {
         probe::mark(Mark::ScriptMeetsLoadingCore);
         return Err(Obstacle::State(LOADING));
     }
     // A message touches no data, and scripts send many.
-    let spans = plan_of(host.env(), command, args).is_some() && !command.has(table::PUBSUB);
-    if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(host.env(), command) {
-        return ask_all_cores(host, question);
+    let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB);
+    if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(&core.env, command) {
+        return ask_all_cores(core, question);
     }
-    let may_roam = host.coordinator().has_all() || host.env().process().core_count() == 1;
+    let may_roam = core.coordinator.has_all() || core.env.process().core_count() == 1;
     if may_roam
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
-        && (host.env().process().any_core_holds_writes() || host.env().process().is_shutdown_requested())
+        && (core.env.process().any_core_holds_writes() || core.env.process().is_shutdown_requested())
     {
-        ask_all_cores(host, question)?;
+        ask_all_cores(core, question)?;
     }
     match &keys_of(command, args)[..] {
-        [] => host.check_owner(demand, false),
-        keys => locate(host, demand, keys, context).map(drop),
+        [] => core.check_owner(demand, false),
+        keys => locate(core, demand, keys, context).map(drop),
     }
 }
 
-fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), Obstacle> {
-    let answers = host.visit_cores(&host.all_cores(), |core| {
+fn ask_all_cores(core: &mut Core, question: Question) -> Result<(), Obstacle> {
+    let answers = core.visit_cores(&core.all_cores(), |core| {
         // A script or SORT can come to any key, and cannot wait then, not even to read.
         let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
         let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
         // A script that has left its slot waits for the lock. A pause must not begin before it has written all.
         let is_mid_script = question.demand.may_wait
-            && !core.scripting().is_running()
-            && core.mesh().gates().is_reserved(core.env().index());
+            && !core.scripting.is_running()
+            && core.mesh.gates().is_reserved(core.env.index());
         let is_migrating = is_mid_script || core.locator().has_keys_in_transit(writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
         if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
@@ -237,32 +229,32 @@ fn ask_all_cores(host: &mut impl LocateKeys, question: Question) -> Result<(), O
 
 /// The core of each of `keys`, if all of them admit the command.
 pub(super) fn locate(
-    host: &mut impl LocateKeys,
+    core: &mut Core,
     demand: Demand,
     keys: &[&[u8]],
     context: ExecContext,
 ) -> Result<Cores, Obstacle> {
     let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
-    let question = Question { coordinator: host.env().index(), demand, context, is_unmoved: false };
-    if let Some(cores) = ask_replicas(host, question, keys, &slots) {
+    let question = Question { coordinator: core.env.index(), demand, context, is_unmoved: false };
+    if let Some(cores) = ask_replicas(core, question, keys, &slots) {
         return Ok(cores);
     }
-    confirm_owners(host, &slots);
-    let owner = |(key, slot): (&&[u8], Slot)| match confirmed_owner(host, slot) {
-        Some(core) => Ok(core),
-        None => follow_key(host, question, key)
-            .or_else(|obstacle| demoted_owner(host, question, slot).ok_or(obstacle)),
+    confirm_owners(core, &slots);
+    let owner = |(key, slot): (&&[u8], Slot)| match confirmed_owner(core, slot) {
+        Some(core_index) => Ok(core_index),
+        None => follow_key(core, question, key)
+            .or_else(|obstacle| demoted_owner(core, question, slot).ok_or(obstacle)),
     };
     keys.iter().zip(slots).map(owner).collect()
 }
 
 /// The core that had `slot` until it became a replica, under the script that has written there.
-fn demoted_owner(host: &mut impl LocateKeys, question: Question, slot: Slot) -> Option<u16> {
+fn demoted_owner(core: &mut Core, question: Question, slot: Slot) -> Option<u16> {
     if question.demand.may_refuse {
         return None;
     }
-    let cores = host.claimed_cores();
-    let answers = host.on_cores(&cores, |core| {
+    let cores = core.claimed_cores();
+    let answers = core.on_cores(&cores, |core| {
         let Locator { cluster, scripting, .. } = core.locator();
         scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
     });
@@ -270,18 +262,13 @@ fn demoted_owner(host: &mut impl LocateKeys, question: Question, slot: Slot) -> 
 }
 
 /// The usual case in a process of replicas, in one job for all: the cores that replicate `keys` admit this command.
-fn ask_replicas(
-    host: &mut impl LocateKeys,
-    question: Question,
-    keys: &[&[u8]],
-    slots: &[Slot],
-) -> Option<Cores> {
-    let cluster = Some(host.locator().cluster).filter(|cluster| cluster.is_process_of_replicas())?;
+fn ask_replicas(core: &mut Core, question: Question, keys: &[&[u8]], slots: &[Slot]) -> Option<Cores> {
+    let cluster = Some(core.locator().cluster).filter(|cluster| cluster.is_process_of_replicas())?;
     let guess = |slot: &Slot| route::replicating_core(cluster, question.coordinator, *slot);
     let guesses: Cores = slots.iter().map(guess).collect::<Option<_>>()?;
-    let cores = Some(distinct(guesses.iter().copied())).filter(|cores| host.reach(cores))?;
-    let admitted = host.on_cores(&cores, |core| {
-        let index = core.env().index();
+    let cores = Some(distinct(guesses.iter().copied())).filter(|cores| core.reach(cores))?;
+    let admitted = core.on_cores(&cores, |core| {
+        let index = core.env.index();
         let mut own = keys.iter().zip(&guesses).filter(|(_, guess)| **guess == index);
         own.all(|(key, _)| matches!(next_hop(core, question, key, false), Ok(None)))
     });
@@ -290,41 +277,40 @@ fn ask_replicas(
 
 /// The core that has confirmed, in the open transaction, that any command may use `slot`.
 #[inline]
-fn confirmed_owner(host: &impl LocateKeys, slot: Slot) -> Option<u16> {
-    let guess = host.locator().owner_of(slot).filter(|core| host.coordinator().trusts(*core));
-    guess.or_else(|| host.coordinator().confirmed_owner(slot))
+fn confirmed_owner(core: &Core, slot: Slot) -> Option<u16> {
+    let guess = core.locator().owner_of(slot).filter(|core_index| core.coordinator.trusts(*core_index));
+    guess.or_else(|| core.coordinator.confirmed_owner(slot))
 }
 
 /// The slot of a data command and its confirmed owner, if it uses one slot only. That is the usual call of a script.
 #[inline]
-pub(super) fn confirmed_slot(
-    host: &impl LocateKeys,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Option<(Slot, u16)> {
+pub(super) fn confirmed_slot(core: &Core, command: CommandRef, args: &Args<'_>) -> Option<(Slot, u16)> {
     let slot = slot_of(command, args).filter(|_| matches!(command.run, Run::Data(_)))?;
-    Some((slot, confirmed_owner(host, slot)?))
+    Some((slot, confirmed_owner(core, slot)?))
 }
 
 /// The usual case, in one job for all: the cores that this one takes for the owners are, and admit any command. A core that
 /// has just the slots that this one thinks is not asked again for the next key of a script.
-pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
-    let new = slots.iter().filter(|slot| confirmed_owner(host, **slot).is_none());
-    let guesses: SmallVec<[(Slot, u16); 12]> = new
-        .map(|slot| (*slot, host.locator().serving_sibling(*slot).unwrap_or(host.env().index())))
-        .collect();
+pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
+    let new = slots.iter().filter(|slot| confirmed_owner(core, **slot).is_none());
+    let guesses: SmallVec<[(Slot, u16); 12]> =
+        new.map(|slot| (*slot, core.locator().serving_sibling(*slot).unwrap_or(core.env.index()))).collect();
 
-    let (own, cores) = (host.env().index(), distinct(guesses.iter().map(|(_, core)| *core)));
-    if cores.is_empty() || !host.reach(&cores) {
+    let (own, cores) = (core.env.index(), distinct(guesses.iter().map(|(_, core)| *core)));
+    if cores.is_empty() || !core.reach(&cores) {
         return;
     }
-    let slots_of = |core: &u16| {
-        let node = host.locator().cluster.find_node(host.mesh().node_id(*core)).filter(|_| *core != own)?;
-        Some((*core, node.slots.clone()))
+    let slots_of = |core_index: &u16| {
+        let node = core
+            .locator()
+            .cluster
+            .find_node(core.mesh.node_id(*core_index))
+            .filter(|_| *core_index != own)?;
+        Some((*core_index, node.slots.clone()))
     };
     let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
-    let answers = host.visit_cores(&cores, |core| {
-        let (index, locator) = (core.env().index(), core.locator());
+    let answers = core.visit_cores(&cores, |core| {
+        let (index, locator) = (core.env.index(), core.locator());
         let is_confirmed = locator.holds_nothing_back()
             && !core.refuses_commands()
             && guesses.iter().all(|(slot, owner)| *owner != index || locator.serves_settled(*slot));
@@ -334,11 +320,11 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
                 .any(|(other, slots)| *other == index && *slots == locator.cluster.myself().slots);
         (is_confirmed, is_as_expected && !locator.cluster.has_open_slots())
     });
-    for (core, (is_confirmed, is_trusted)) in cores.into_iter().zip(answers) {
+    for (core_index, (is_confirmed, is_trusted)) in cores.into_iter().zip(answers) {
         match (is_confirmed, is_trusted) {
-            (true, true) => host.coordinator_mut().trust(core),
+            (true, true) => core.coordinator.trust(core_index),
             (true, false) => {
-                host.coordinator_mut().confirm_owners(guesses.iter().copied().filter(|guess| guess.1 == core))
+                core.coordinator.confirm_owners(guesses.iter().copied().filter(|guess| guess.1 == core_index))
             }
             (false, _) => {}
         }
@@ -346,21 +332,20 @@ pub fn confirm_owners(host: &mut impl LocateKeys, slots: &[Slot]) {
 }
 
 /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
-fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
-    let (mut at, mut asking, mut has_asked) = (host.env().index(), false, false);
-    let question =
-        Question { is_unmoved: host.coordinator().is_unmoved(question.context.db, key), ..question };
+fn follow_key(core: &mut Core, question: Question, key: &[u8]) -> Result<u16, Obstacle> {
+    let (mut at, mut asking, mut has_asked) = (core.env.index(), false, false);
+    let question = Question { is_unmoved: core.coordinator.is_unmoved(question.context.db, key), ..question };
     for _ in 0..HOPS_MAX {
-        if !host.reach(&[at]) {
+        if !core.reach(&[at]) {
             return Err(Obstacle::Later);
         }
-        let (answer, is_source) = host.on_core(at, |core| {
+        let (answer, is_source) = core.on_core(at, |core| {
             let answer = next_hop(core, question, key, asking);
             (Parcel::new(|| answer.clone()), core.locator().cluster.migrating_to(key_slot(key)).is_some())
         });
         let Some(next) = answer.open()? else {
             if is_source {
-                host.coordinator_mut().note_unmoved(question.context.db, key);
+                core.coordinator.note_unmoved(question.context.db, key);
             }
             return Ok(at);
         };
@@ -374,27 +359,27 @@ fn follow_key(host: &mut impl LocateKeys, question: Question, key: &[u8]) -> Res
 
 /// Routes `key` on this core, and checks the command if the key is here.
 fn next_hop(
-    host: &mut impl LocateKeys,
+    core: &mut Core,
     question: Question,
     key: &[u8],
     asking: bool,
 ) -> Result<Option<(u16, bool)>, Obstacle> {
-    host.adopt_arrived_slots();
-    host.mesh_mut().send_early();
-    let next = host.locator().route_key(question, key, asking)?;
+    core.adopt_arrived_slots();
+    core.mesh.send_early();
+    let next = core.locator().route_key(question, key, asking)?;
     if next.is_none() {
         // Reads wait too: the new owner may already take writes.
-        obstacle(host, question, host.locator().is_migrating(key_slot(key)))?;
+        obstacle(core, question, core.locator().is_migrating(key_slot(key)))?;
     }
     Ok(next)
 }
 
 /// Checks a command on this core. If it has to wait, its coordinator is told when to try again.
-fn obstacle(host: &mut impl LocateKeys, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
-    let admitted = host.check_owner(question.demand, is_migrating);
+fn obstacle(core: &mut Core, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
+    let admitted = core.check_owner(question.demand, is_migrating);
     if let Err(Obstacle::Later) = admitted {
         probe::mark(Mark::TransactionIsPostponed);
-        host.coordinator_mut().postpone(question.coordinator);
+        core.coordinator.postpone(question.coordinator);
     }
     admitted
 }

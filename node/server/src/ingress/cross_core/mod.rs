@@ -19,53 +19,33 @@ mod scan;
 mod whole;
 
 pub use all_cores::run_server_command;
+use base::key_slot;
 use base::probe::{self, Mark};
-use base::{Random, key_slot};
 pub use blocked::rerun_cross_core_wait;
 use commands::Args;
 use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
 pub use copies::has_copies;
 pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, copies, keys_of, slot_of};
-pub use locate::{LocateKeys, admit_across_cores};
+pub use locate::admit_across_cores;
 pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
 pub use whole::check_script_write;
 
-use crate::blocking::HasBlocked;
-use crate::client::HasClients;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::HasLogClients;
 use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
 use crate::cluster_node::route;
-use crate::command::{Demand, Execute, Obstacle};
-use crate::coordinator::{Coordinate, CoreSet, Miss, distinct};
+use crate::command::{Demand, Obstacle};
+use crate::coordinator::{CoreSet, Miss, distinct};
+use crate::core::Core;
+use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::queued::is_message;
-use crate::ingress::{Next, RunRequests};
-use crate::keyspace::{ChangeKeys, end_watches};
+use crate::keyspace::end_watches;
 use crate::process::env::Env;
-use crate::scripts::{HasScripts, ScriptKeys, set_siblings_busy};
-use crate::telemetry::HasTelemetry;
-use crate::tracking::HasTracking;
-
-part!(pub trait HasRandom { fn random / random_mut -> Random });
-
-/// Runs data commands on the keys of any cores.
-pub trait RunAcrossCores:
-    LocateKeys
-    + Execute
-    + ChangeKeys
-    + HasClients
-    + HasLogClients
-    + HasTelemetry
-    + HasTracking
-    + HasBlocked
-    + HasRandom
-{
-}
+use crate::scripts::{ScriptKeys, set_siblings_busy};
 
 /// A request whose cross-core transaction has begun.
 #[must_use]
@@ -75,17 +55,12 @@ pub struct OpenRequest {
 }
 
 /// Begins the cross-core transaction of a request, if the owners of all its keys admit it.
-pub(super) fn begin(
-    host: &mut impl RunRequests,
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Next {
-    let own = CoreSet::from_iter([host.env().index()]);
+pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> Next {
+    let own = CoreSet::from_iter([core.env.index()]);
     let mut cores = own;
     let mut needs_lock = false;
     each_command(client, command, args, |command, args| {
-        cores.add(&cores_of_command(host, command, args));
+        cores.add(&cores_of_command(core, command, args));
         // A server command can close the gate. Without the lock, that would run pieces within the transaction.
         needs_lock |= !matches!(command.run, Run::Data(_));
     });
@@ -98,17 +73,17 @@ pub(super) fn begin(
         || command.cross_core == CrossCore::Exec;
     loop {
         let claim = (needs_lock || cores != own).then_some(&cores);
-        if claim.is_some() && is_on_keys && !host.take_turn(client.session(), &cores) {
+        if claim.is_some() && is_on_keys && !core.take_turn(client.session(), &cores) {
             break;
         }
-        if let Err(error) = host.begin_on(claim) {
+        if let Err(error) = core.begin_on(claim) {
             return Next::TurnAway(Obstacle::State(error));
         }
-        let Err(obstacle) = admit_request(host, client, command, args) else {
-            return Next::RunCrossCore(open_request(host, client));
+        let Err(obstacle) = admit_request(core, client, command, args) else {
+            return Next::RunCrossCore(open_request(core, client));
         };
-        let miss = host.coordinator().miss();
-        host.end_cross_core(true);
+        let miss = core.coordinator.miss();
+        core.end_cross_core(true);
         match miss {
             None => return Next::TurnAway(obstacle),
             Some(Miss::Late) => break,
@@ -136,15 +111,11 @@ fn each_command(
 }
 
 /// Reserves what the reply of a client will wait for, within its cross-core transaction.
-pub fn open_request(
-    host: &mut (impl Coordinate + HasClients + HasTracking),
-    client: &mut Client,
-) -> OpenRequest {
+pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     // The reply also follows the invalidations that the siblings send.
-    let siblings_follow =
-        replies_wait_for_siblings(host.env()) || host.tracking().of(client.index()).is_some();
-    let waits = host.coordinator().has_lock() && siblings_follow && !client.is_muted();
-    let commit = waits.then(|| host.clients_mut().reserve_reply(client, ReplyEntry::Commit(0)));
+    let siblings_follow = replies_wait_for_siblings(&core.env) || core.tracking.of(client.index()).is_some();
+    let waits = core.coordinator.has_lock() && siblings_follow && !client.is_muted();
+    let commit = waits.then(|| core.clients.reserve_reply(client, ReplyEntry::Commit(0)));
     OpenRequest { commit }
 }
 
@@ -154,34 +125,30 @@ fn replies_wait_for_siblings(env: &Env) -> bool {
 }
 
 /// Ends the transaction of a request that has run. If its script is suspended, the transaction is suspended too.
-pub fn finish_cross_core(
-    host: &mut (impl Coordinate + HasClients + HasScripts),
-    client: &mut Client,
-    request: OpenRequest,
-) {
-    let (session, suspended) = (client.session(), host.scripting().running_kind());
+pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequest) {
+    let (session, suspended) = (client.session(), core.scripting.running_kind());
     if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
         let missing = match suspended {
-            Some(_) => host.claimed_cores().len() - 1,
-            None => host.request_commits(session, reply_seq),
+            Some(_) => core.claimed_cores().len() - 1,
+            None => core.request_commits(session, reply_seq),
         };
         client.expect_commits(reply_seq, missing);
-        host.clients_mut().release_ready(client);
+        core.clients.release_ready(client);
     }
     if let Some(reply_seq) = request.commit.filter(|_| suspended.is_some()) {
-        host.request_commits_later(session, reply_seq);
+        core.request_commits_later(session, reply_seq);
     }
-    end_or_suspend(host, !client.is_blocked());
+    end_or_suspend(core, !client.is_blocked());
 }
 
-pub(super) fn end_or_suspend(host: &mut (impl Coordinate + HasScripts), serves_blocked: bool) {
-    let suspended = host.scripting().running_kind();
+pub(super) fn end_or_suspend(core: &mut Core, serves_blocked: bool) {
+    let suspended = core.scripting.running_kind();
     if suspended.is_none() {
-        return host.end_cross_core(serves_blocked);
+        return core.end_cross_core(serves_blocked);
     }
     probe::mark(Mark::ScriptSuspendsAllCores);
-    set_siblings_busy(host, suspended);
-    host.suspend_cross_core();
+    set_siblings_busy(core, suspended);
+    core.suspend_cross_core();
 }
 
 /// The transaction of a client that is between MULTI and EXEC.
@@ -190,8 +157,8 @@ fn queueing(client: &Client) -> Option<&Transaction> {
 }
 
 /// This core and those that a command needs, as far as this core can tell.
-pub fn cores_of_command(host: &impl LocateKeys, command: CommandRef, args: &Args<'_>) -> CoreSet {
-    let (env, locator) = (host.env(), host.locator());
+pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> CoreSet {
+    let (env, locator) = (&core.env, core.locator());
     let owner_of = |key: &[u8]| {
         let slot = key_slot(key);
         locator.owner_of(slot).or_else(|| route::replicating_core(locator.cluster(), env.index(), slot))
@@ -202,7 +169,7 @@ pub fn cores_of_command(host: &impl LocateKeys, command: CommandRef, args: &Args
     }
     let names_its_keys = match command.run {
         _ if command.is_script() => {
-            host.scripting().keys_of(env.config(), command, args) <= ScriptKeys::Declared
+            core.scripting.keys_of(env.config(), command, args) <= ScriptKeys::Declared
         }
         Run::Data(_) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {
@@ -219,26 +186,26 @@ pub fn cores_of_command(host: &impl LocateKeys, command: CommandRef, args: &Args
 
 /// Asks the owners of its keys whether a request of one command or script may run.
 pub(super) fn admit_command(
-    host: &mut impl LocateKeys,
+    core: &mut Core,
     command: CommandRef,
     args: &Args<'_>,
     context: ExecContext,
 ) -> Result<(), Obstacle> {
-    admit_across_cores(host, Demand::request(command, host.flags_of(command, args)), args, context)?;
-    whole::check_command(host, command, args).map_err(Obstacle::Route)
+    admit_across_cores(core, Demand::request(command, core.flags_of(command, args)), args, context)?;
+    whole::check_command(core, command, args).map_err(Obstacle::Route)
 }
 
 /// Holds the cores of a request that has the lock on only some. Returns false if it has missed one.
-fn hold_cores(host: &mut impl LocateKeys, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
-    let mut has_all = host.reach(&host.claimed_cores());
+fn hold_cores(core: &mut Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
+    let mut has_all = core.reach(&core.claimed_cores());
     // While this core waited, a client may have subscribed, or replaced a function.
     each_command(client, command, args, |command, args| {
         if has_all && (is_message(command) || command.is_script()) {
-            let cores = cores_of_command(host, command, args);
+            let cores = cores_of_command(core, command, args);
             has_all = match cores == CoreSet::ALL {
-                true => host.coordinator_mut().require_all(),
+                true => core.coordinator.require_all(),
                 false => {
-                    host.reach(&distinct(host.all_cores().into_iter().filter(|core| cores.contains(*core))))
+                    core.reach(&distinct(core.all_cores().into_iter().filter(|core| cores.contains(*core))))
                 }
             };
         }
@@ -248,41 +215,39 @@ fn hold_cores(host: &mut impl LocateKeys, client: &Client, command: CommandRef, 
 
 /// Asks the owners of all named keys whether the request may run. If a transaction may, its watches end.
 fn admit_request(
-    host: &mut impl RunRequests,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
 ) -> Result<(), Obstacle> {
-    if host.coordinator().has_lock()
-        && !host.coordinator().has_all()
-        && !hold_cores(host, client, command, args)
+    if core.coordinator.has_lock() && !core.coordinator.has_all() && !hold_cores(core, client, command, args)
     {
         return Err(Obstacle::Later);
     }
-    let context = host.exec_context(client);
+    let context = core.exec_context(client);
     let Some(transaction) = client.transaction_mut().filter(|transaction| transaction.is_queueing()) else {
-        return admit_command(host, command, args, context);
+        return admit_command(core, command, args, context);
     };
     let mut slots = Vec::new();
     for queued in transaction.queue() {
         slots.extend(keys_of(queued.command, &Args::new(&queued.words())).iter().map(|key| key_slot(key)));
     }
-    confirm_owners(host, &slots);
+    confirm_owners(core, &slots);
     let writes = transaction.has_write_command();
     for queued in transaction.queue() {
         // Beside a write, a script is not refused once it has begun.
         let script_writes = writes && queued.command.is_script() && queued.flags & MAY_WRITE != 0;
         admit_across_cores(
-            host,
+            core,
             Demand::request(queued.command, queued.flags | if script_writes { WRITE } else { 0 }),
             &Args::new(&queued.words()),
             ExecContext { db: queued.db, ..context },
         )?;
     }
-    whole::check_queue(host, transaction.queue()).map_err(Obstacle::Route)?;
+    whole::check_queue(core, transaction.queue()).map_err(Obstacle::Route)?;
     let watched = transaction.unwatch_siblings();
     transaction.set_changed_at_sibling(
-        host.visit_cores(&watched, |core| end_watches(core, context.session)).contains(&true),
+        core.visit_cores(&watched, |core| end_watches(core, context.session)).contains(&true),
     );
     Ok(())
 }

@@ -7,7 +7,7 @@ use base::{SLOT_COUNT, key_slot};
 use resp::{ParsedReply, Reply};
 
 use crate::client::assembly::read_page;
-use crate::ingress::cross_core::RunAcrossCores;
+use crate::core::Core;
 use crate::ingress::cross_core::all_cores::run_on_each_core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_at};
 
@@ -18,9 +18,9 @@ fn progress(cursor: u64) -> usize {
 }
 
 /// Runs SCAN. All cores are held.
-pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -> Outcome {
-    host.settle_moving_slots(&host.all_cores());
-    let (cores, mut pages) = run_on_each_core(host, request);
+pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
+    core.settle_moving_slots(&core.all_cores());
+    let (cores, mut pages) = run_on_each_core(core, request);
     let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(&page.resp)?.0)).collect();
     let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
     let next = loop {
@@ -31,12 +31,12 @@ pub(super) fn scan_cores(host: &mut impl RunAcrossCores, request: Request<'_>) -
             break least;
         }
         // MIGRATE has split this slot between cores. One position cannot stand for two tables, so it is finished.
-        for core in last {
-            while progress(cursors[core]) == progress(least) {
-                let text = cursors[core].to_string();
+        for core_index in last {
+            while progress(cursors[core_index]) == progress(least) {
+                let text = cursors[core_index].to_string();
                 let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
-                let page = run_at(host, cores[core], request.step(request.command, &words));
-                cursors[core] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
+                let page = run_at(core, cores[core_index], request.step(request.command, &words));
+                cursors[core_index] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
                 pages.push(page);
             }
         }

@@ -12,7 +12,7 @@ use commands::{Args, Error, ExpiredKeys};
 use resp::Reply;
 
 use crate::coordinator::Cores;
-use crate::ingress::follow::FollowHost;
+use crate::core::Core;
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
@@ -31,78 +31,78 @@ fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {
     }
 }
 
-fn router(host: &impl FollowHost) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
-    let (locator, own, is_monitored) = (host.locator(), host.env().index(), host.is_monitored());
+fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
+    let (locator, own, is_monitored) = (core.locator(), core.env.index(), core.is_monitored());
     let owner = move |slot| match () {
         // MONITOR shows the commands in the order of the stream.
         () if is_monitored => None,
         () if locator.serves_settled(slot) => Some(own),
         () => locator.serving_sibling(slot),
     };
-    Router { settings: host.data().settings(), cores: host.env().process().core_count(), owner }
+    Router { settings: core.data.settings(), cores: core.env.process().core_count(), owner }
 }
 
 /// Adds the `bytes` of one read to `commands`, and parses them: on several cores if they are many.
-pub(super) fn parse(host: &mut impl FollowHost, commands: &mut Commands, bytes: &[u8]) {
-    let (ranges, mut pieces) = (commands.push(bytes, &router(host)), Vec::new());
-    if !ranges.is_empty() && host.begin_cross_core(true).is_ok() {
+pub(super) fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
+    let (ranges, mut pieces) = (commands.push(bytes, &router(core)), Vec::new());
+    if !ranges.is_empty() && core.begin_cross_core(true).is_ok() {
         probe::mark(Mark::ReplicaParsesOnSeveralCores);
         let cores: Cores =
-            [host.env().index()].into_iter().chain(host.sibling_cores()).take(ranges.len()).collect();
-        let parcels = host.on_cores(&cores, |core| {
+            [core.env.index()].into_iter().chain(core.sibling_cores()).take(ranges.len()).collect();
+        let parcels = core.on_cores(&cores, |core| {
             let place =
-                cores.iter().position(|one| *one == core.env().index()).expect("the job runs on these cores");
+                cores.iter().position(|one| *one == core.env.index()).expect("the job runs on these cores");
             Parcel::new(|| {
                 Piece::parse(commands.bytes(), ranges[place].clone(), &mut Reader::default(), &router(core))
             })
         });
-        host.end_cross_core(false);
+        core.end_cross_core(false);
         pieces.extend(parcels.into_iter().map(Parcel::open));
     }
-    commands.complete_with(pieces, &router(host));
+    commands.complete_with(pieces, &router(core));
 }
 
 /// Within a cross-core transaction: runs the complete commands. Returns `None`, and runs none, if a core takes no writes
 /// now. After a failure the other commands still run.
-pub(super) fn apply(host: &mut impl FollowHost, commands: &Commands) -> Option<Result<(), Ended>> {
+pub(super) fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Ended>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
-    let are_sorted = confirm_owners(host, &parts, stream)?;
+    let are_sorted = confirm_owners(core, &parts, stream)?;
     let mut failures = Vec::new();
-    with_expired_keys(host, ExpiredKeys::Keep, |host| {
-        host.begin_batch();
+    with_expired_keys(core, ExpiredKeys::Keep, |core| {
+        core.begin_batch();
         let mut round = Vec::new();
         for (piece, mut rest) in parts {
             let apart = if are_sorted { piece.indexes(None, &rest).to_vec() } else { rest.clone().collect() };
             for index in apart {
                 round.push((piece, rest.start..index));
-                failures.extend(run_on_owners(host, &std::mem::take(&mut round), stream));
-                failures.extend(run_anywhere(host, piece, index, stream).err());
+                failures.extend(run_on_owners(core, &std::mem::take(&mut round), stream));
+                failures.extend(run_anywhere(core, piece, index, stream).err());
                 rest.start = index + 1;
             }
             round.push((piece, rest));
         }
-        failures.extend(run_on_owners(host, &round, stream));
-        host.end_batch();
+        failures.extend(run_on_owners(core, &round, stream));
+        core.end_batch();
     });
     Some(failures.into_iter().next().map_or(Ok(()), Err))
 }
 
 /// The cores that run some of these commands alone.
-fn owners(host: &impl FollowHost, parts: &[Part<'_>]) -> Cores {
+fn owners(core: &Core, parts: &[Part<'_>]) -> Cores {
     let has_any =
         |core: &u16| parts.iter().any(|(piece, range)| !piece.indexes(Some(*core), range).is_empty());
-    host.all_cores().into_iter().filter(has_any).collect()
+    core.all_cores().into_iter().filter(has_any).collect()
 }
 
 /// Whether each core serves the slots of the commands that were sorted out for it. `None` if a core that is needed takes
 /// no writes now.
-fn confirm_owners(host: &mut impl FollowHost, parts: &[Part<'_>], stream: &[u8]) -> Option<bool> {
+fn confirm_owners(core: &mut Core, parts: &[Part<'_>], stream: &[u8]) -> Option<bool> {
     // No reply waits for the AOFs, so only the transaction itself can tie these commands to those before them.
-    let needs_all = host.env().config().persistence.appendonly
+    let needs_all = core.env.config().persistence.appendonly
         || parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
-    let cores = if needs_all { host.all_cores() } else { owners(host, parts) };
-    let answers = host.on_cores(&cores, |core| {
-        let (locator, own) = (core.locator(), Some(core.env().index()));
+    let cores = if needs_all { core.all_cores() } else { owners(core, parts) };
+    let answers = core.on_cores(&cores, |core| {
+        let (locator, own) = (core.locator(), Some(core.env.index()));
         let serves = |(piece, range): &Part<'_>| {
             let mut slots =
                 piece.indexes(own, range).iter().flat_map(|index| piece.command(*index, stream).0.slot);
@@ -114,12 +114,12 @@ fn confirm_owners(host: &mut impl FollowHost, parts: &[Part<'_>], stream: &[u8])
         return Some(true);
     }
     probe::mark(Mark::ReplicaFollowsMovingSlot);
-    (!host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
+    (!core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
 }
 
-fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) -> Option<Ended> {
-    let failures = host.on_cores(&owners(host, round), |core| {
-        let (own, mut reply, mut failure) = (Some(core.env().index()), Reply::default(), None);
+fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<Ended> {
+    let failures = core.on_cores(&owners(core, round), |core| {
+        let (own, mut reply, mut failure) = (Some(core.env.index()), Reply::default(), None);
         for (piece, range) in round {
             for next in piece.indexes(own, range).chunks(REQUESTS) {
                 let commands = || next.iter().map(|index| piece.command(*index, stream));
@@ -142,8 +142,8 @@ fn run_on_owners(host: &mut impl FollowHost, round: &[Part<'_>], stream: &[u8]) 
     failures.into_iter().map(Parcel::open).fold(None, Option::or)
 }
 
-fn run_anywhere(host: &mut impl FollowHost, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Ended> {
+fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Ended> {
     let (command, mut db, words) = piece.command(index, stream);
     let words = Words::from_iter(words);
-    run_imported(host, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
+    run_imported(core, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
 }

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use commands::Origin;
 use config::reason;
 
-use crate::ingress::follow::FollowHost;
+use crate::core::Core;
 use crate::ingress::import::takes_writes;
 use crate::mesh::sized_message::Parcel;
 use crate::replication::Ended;
@@ -19,32 +19,32 @@ pub(super) fn not_whole() -> Ended {
 }
 
 /// Within a cross-core transaction: installs a complete snapshot. Returns `None` if a core takes no writes now.
-pub(super) fn install<H: FollowHost>(host: &mut H, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
-    let cores = host.all_cores();
-    host.settle_moving_slots(&cores);
-    if host.on_cores(&cores, |core| takes_writes(core)).contains(&false) {
+pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
+    let cores = core.all_cores();
+    core.settle_moving_slots(&cores);
+    if core.on_cores(&cores, |core| takes_writes(core)).contains(&false) {
         return None;
     }
     let db = staged.last_database();
-    if host.data().settings().database(Origin::Ingress, i64::from(db)).is_err() {
+    if core.data.settings().database(Origin::Ingress, i64::from(db)).is_err() {
         return Some(Err(Ended::Unusable(format!(
             "it has keys in database {db}; see the directive databases"
         ))));
     }
-    let slots = host.on_cores(&cores, |core| Parcel::new(|| core.cluster().myself().slots.clone()));
+    let slots = core.on_cores(&cores, |core| Parcel::new(|| core.cluster.myself().slots.clone()));
     let slots = Vec::from_iter(slots.into_iter().map(Parcel::open));
-    if !is_whole(host.cluster()) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
+    if !is_whole(&core.cluster) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
         return Some(Err(not_whole()));
     }
-    let outcome = host.replace_aofs(|host| {
+    let outcome = core.replace_aofs(|core| {
         // If the functions cannot be loaded, that shows here, before any keys are replaced.
-        let own = usize::from(host.env().index());
-        host.install_part(staged.split_off(&slots[own]))?;
+        let own = usize::from(core.env.index());
+        core.install_part(staged.split_off(&slots[own]))?;
         let part = |(core, slots)| Mutex::new((core != own).then(|| staged.split_off(slots)));
         let parts = Vec::from_iter(slots.iter().enumerate().map(part));
-        let outcomes = host.on_cores(&host.sibling_cores(), |core| {
+        let outcomes = core.on_cores(&core.sibling_cores(), |core| {
             let part =
-                parts[usize::from(core.env().index())].lock().unwrap_or_else(PoisonError::into_inner).take();
+                parts[usize::from(core.env.index())].lock().unwrap_or_else(PoisonError::into_inner).take();
             let outcome = part.map_or(Ok(()), |part| core.install_part(part));
             Parcel::new(|| outcome.clone())
         });

@@ -7,11 +7,12 @@ use std::time::{Duration, Instant};
 
 use replication::{ReplicaInfo, SyncReply};
 
+use crate::core::Core;
 use crate::ingress::follow::apply::{apply, parse};
 use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::{install, not_whole};
-use crate::ingress::follow::{FollowHost, shared, with_cores};
+use crate::ingress::follow::{shared, with_cores};
 use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{Connection, Ended, Link, LinkTask, Scope, ack_command};
 use crate::storage::StagedLoad;
@@ -26,33 +27,33 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const FSYNC_POLL: Duration = Duration::from_millis(5);
 
 /// Follows the master with this `id` until it is replaced.
-pub(super) async fn run(host: Rc<RefCell<impl FollowHost>>, id: u64) {
-    let task = LinkTask::new(&host, Scope::Process, id);
+pub(super) async fn run(core: Rc<RefCell<Core>>, id: u64) {
+    let task = LinkTask::new(&core, Scope::Process, id);
     while link(&task).await.is_err_and(|ended| task.goes_on_after(&ended)) {
-        end_failover(&host, false).await;
+        end_failover(&core, false).await;
         task.pause().await;
     }
 }
 
-async fn link<H: FollowHost>(task: &LinkTask<'_, H>) -> Result<Infallible, Ended> {
-    let host = task.host();
-    if !is_whole(host.borrow().cluster()) {
+async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
+    let core = task.core();
+    if !is_whole(&core.borrow().cluster) {
         return Err(not_whole());
     }
-    let (tls, cores) = (host.borrow().tls_to_master(), host.borrow().env().process().core_count());
+    let (tls, cores) = (core.borrow().tls_to_master(), core.borrow().env.process().core_count());
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
-    let greeting = greeting(&*host.borrow());
+    let greeting = greeting(&core.borrow());
     let (position, answer) = (greeting.resume, connection.shake_hands(greeting).await?);
-    end_failover(host, true).await;
+    end_failover(core, true).await;
     match answer {
-        SyncReply::Continue(id) => host.borrow_mut().replication_mut().change_process(|shared| {
+        SyncReply::Continue(id) => core.borrow_mut().replication.change_process(|shared| {
             let is_unchanged = shared.position() == position && shared.source(task.id()).is_some();
             is_unchanged.then(|| shared.resume(id)).ok_or(Ended::Broken("the keys have changed".to_owned()))
         })?,
         SyncReply::Full { place, payload } => {
             let install = async |mut staged: StagedLoad| {
                 let db = staged.stream_db();
-                change_keys(task, |host| install(host, &mut staged), |shared| shared.restart(place, db)).await
+                change_keys(task, |core| install(core, &mut staged), |shared| shared.restart(place, db)).await
             };
             connection.receive_snapshot(payload, install).await?
         }
@@ -61,36 +62,33 @@ async fn link<H: FollowHost>(task: &LinkTask<'_, H>) -> Result<Infallible, Ended
 }
 
 /// What the process tells the master about itself.
-fn greeting(host: &impl FollowHost) -> ReplicaInfo {
-    let (config, own) = (host.env().config(), host.replication().replica_info(host.env()));
+fn greeting(core: &Core) -> ReplicaInfo {
+    let (config, own) = (core.env.config(), core.replication.replica_info(&core.env));
     let tls_port = if config.tls.replication { config.ringmaster.ingress_tls_port } else { 0 };
     let ports = [config.replication.replica_announce_port.of_core(0), tls_port, config.ingress_port()];
-    let (resume, failover) = shared(host, |shared| (shared.position(), shared.failover()));
+    let (resume, failover) = shared(core, |shared| (shared.position(), shared.failover()));
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0);
     // By this a core of the same process refuses to be the master.
-    let capability = host.env().process().run_id().to_owned();
+    let capability = core.env.process().run_id().to_owned();
     ReplicaInfo { port, resume, capability, fails_over: failover == Some(Failover::InProgress), ..own }
 }
 
 /// Applies the stream, and appends it to that of the process.
-async fn receive_commands<H: FollowHost>(
-    task: &LinkTask<'_, H>,
-    mut connection: Connection<'_, H>,
-) -> Result<Infallible, Ended> {
-    let (host, mut acks) = (task.host(), Acks::default());
-    let mut commands = Commands::new(shared(&*host.borrow(), |shared| shared.db()));
+async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -> Result<Infallible, Ended> {
+    let (core, mut acks) = (task.core(), Acks::default());
+    let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
     task.report(Link::Following)?;
     loop {
-        parse(&mut *host.borrow_mut(), &mut commands, connection.received());
+        parse(&mut core.borrow_mut(), &mut commands, connection.received());
         if let (bytes @ [_, ..], db) = commands.complete_bytes() {
-            change_keys(task, |host| apply(host, &commands), |shared| shared.relay(bytes, db)).await?;
+            change_keys(task, |core| apply(core, &commands), |shared| shared.relay(bytes, db)).await?;
             commands.remove_complete();
         }
         commands.error.take().map_or(Ok(()), |why| Err(Ended::Unusable(why)))?;
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
-            let ack = acks.next(&mut *host.borrow_mut(), is_asked);
+            let ack = acks.next(&mut core.borrow_mut(), is_asked);
             connection.write(&ack).await?;
         }
         connection.read_within(acks.time_to_next()).await.transpose()?;
@@ -99,17 +97,17 @@ async fn receive_commands<H: FollowHost>(
 
 /// Runs `change` in a cross-core transaction, until it has a result. In the same transaction, `record` tells the stream of
 /// the process. After a failure the keys belong to no history.
-async fn change_keys<H: FollowHost>(
-    task: &LinkTask<'_, H>,
-    mut change: impl FnMut(&mut H) -> Option<Result<(), Ended>>,
+async fn change_keys(
+    task: &LinkTask<'_>,
+    mut change: impl FnMut(&mut Core) -> Option<Result<(), Ended>>,
     record: impl Fn(&mut Shared),
 ) -> Result<(), Ended> {
-    with_cores(task.host(), |host| {
-        if shared(host, |shared| shared.source(task.id()).is_none_or(|source| source.socket.is_none())) {
+    with_cores(task.core(), |core| {
+        if shared(core, |shared| shared.source(task.id()).is_none_or(|source| source.socket.is_none())) {
             return Some(Err(Ended::Broken("it was closed".to_owned())));
         }
-        let outcome = change(host)?;
-        host.replication_mut().change_process(|shared| match outcome {
+        let outcome = change(core)?;
+        core.replication.change_process(|shared| match outcome {
             Ok(()) => record(shared),
             Err(_) => shared.break_history(),
         });
@@ -138,23 +136,23 @@ impl Acks {
     }
 
     /// The acknowledgement to send now.
-    fn next(&mut self, host: &mut impl FollowHost, is_asked: bool) -> Vec<u8> {
-        let offset = shared(host, |shared| shared.position()).map_or(0, |(_, offset)| offset);
-        self.note_fsyncs(host, offset);
+    fn next(&mut self, core: &mut Core, is_asked: bool) -> Vec<u8> {
+        let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
+        self.note_fsyncs(core, offset);
         (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(Instant::now()));
         ack_command(offset, self.synced, false)
     }
 
     /// Finds out how far the AOFs are synced. `offset` is the present one.
-    fn note_fsyncs(&mut self, host: &mut impl FollowHost, offset: u64) {
-        if !host.env().config().persistence.appendonly {
+    fn note_fsyncs(&mut self, core: &mut Core, offset: u64) {
+        if !core.env.config().persistence.appendonly {
             return (self.synced, self.awaited) = (None, None);
         }
-        if self.synced == Some(offset) || host.begin_cross_core(true).is_err() {
+        if self.synced == Some(offset) || core.begin_cross_core(true).is_err() {
             return;
         }
-        let positions = host.on_cores(&host.all_cores(), |core| core.aof_positions());
-        host.end_cross_core(false);
+        let positions = core.on_cores(&core.all_cores(), |core| core.aof_positions());
+        core.end_cross_core(false);
         let Some((written, synced)) = positions.into_iter().collect::<Option<(Vec<u64>, Vec<u64>)>>() else {
             return (self.synced, self.awaited) = (None, None);
         };

@@ -6,22 +6,20 @@ use std::path::{Path, PathBuf};
 use config::{Config, durable, reason};
 use runtime::log::{notice, warning};
 
+use crate::core::Core;
 use crate::ingress::import::feed::Feed;
-use crate::ingress::import::{ApplyImport, apply, snapshot_loader};
+use crate::ingress::import::{apply, snapshot_loader};
 use crate::storage::aof::files::Folder;
 use crate::storage::folders::{DataFiles, unfinished_import_mark};
-use crate::storage::{HasAof, HasLoadState, SaveHost, Scope, read_whole, save_despite_running};
-
-/// Imports files, and has the cores store the data.
-pub trait ImportFiles: ApplyImport + HasAof + HasLoadState + SaveHost {}
+use crate::storage::{Scope, read_whole, save_despite_running};
 
 /// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
 ///
 /// # Errors
 /// One sentence for the log.
-pub async fn import_files(core: &RefCell<impl ImportFiles>) -> Result<(), String> {
-    let (files, mut feed) = (files_to_import(core.borrow().env().config())?, Feed::replacing_all());
-    let may_truncate = core.borrow().env().config().persistence.aof_load_truncated;
+pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
+    let (files, mut feed) = (files_to_import(core.borrow().env.config())?, Feed::replacing_all());
+    let may_truncate = core.borrow().env.config().persistence.aof_load_truncated;
     for path in &files {
         let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
         read_file(core, path, &mut feed).await.map_err(|why| failure(&why))?;
@@ -40,8 +38,8 @@ pub async fn import_files(core: &RefCell<impl ImportFiles>) -> Result<(), String
             path.display()
         );
     }
-    warn_of_others(core.borrow().env().config(), &files);
-    finish_import(&mut *core.borrow_mut())
+    warn_of_others(core.borrow().env.config(), &files);
+    finish_import(&mut core.borrow_mut())
 }
 
 /// The append-only files or the dump: of the two, what a single server with this configuration would load.
@@ -68,12 +66,12 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
     }
 }
 
-async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Feed) -> Result<(), String> {
-    let (mut file, _) = read_whole(core.borrow().env(), path).map_err(|e| reason(&e))?;
+async fn read_file(core: &RefCell<Core>, path: &Path, feed: &mut Feed) -> Result<(), String> {
+    let (mut file, _) = read_whole(&core.borrow().env, path).map_err(|e| reason(&e))?;
     let mut part = Vec::new();
     file.read(&mut part).await.map_err(|e| reason(&e))?;
-    if rdb::load::begins_file(&part) || path.ends_with(&core.borrow().env().config().persistence.dbfilename) {
-        feed.expect_snapshot(snapshot_loader(&*core.borrow()));
+    if rdb::load::begins_file(&part) || path.ends_with(&core.borrow().env.config().persistence.dbfilename) {
+        feed.expect_snapshot(snapshot_loader(&core.borrow()));
     }
     loop {
         feed.push(&part);
@@ -85,21 +83,21 @@ async fn read_file(core: &RefCell<impl ImportFiles>, path: &Path, feed: &mut Fee
     }
 }
 
-fn finish_import(host: &mut impl ImportFiles) -> Result<(), String> {
-    host.begin_cross_core(true).map_err(|error| error.to_string())?;
-    let has_errors = host.on_cores(&host.all_cores(), |core| {
-        core.loading_mut().end();
-        core.aof_mut().finish();
-        core.aof().has_error()
+fn finish_import(core: &mut Core) -> Result<(), String> {
+    core.begin_cross_core(true).map_err(|error| error.to_string())?;
+    let has_errors = core.on_cores(&core.all_cores(), |core| {
+        core.loading.end();
+        core.aof.finish();
+        core.aof.has_error()
     });
-    let is_logged = host.env().config().persistence.appendonly;
-    if has_errors.contains(&true) || !is_logged && save_despite_running(host, Scope::Process).is_err() {
+    let is_logged = core.env.config().persistence.appendonly;
+    if has_errors.contains(&true) || !is_logged && save_despite_running(core, Scope::Process).is_err() {
         return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
     }
     // If the mark came back after a power failure, the next start would drop all that was written since.
-    let mark = unfinished_import_mark(host.env().config(), host.env().process().cores());
+    let mark = unfinished_import_mark(core.env.config(), core.env.process().cores());
     durable::remove(&mark)
         .map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
-    host.end_cross_core(true);
+    core.end_cross_core(true);
     Ok(())
 }

@@ -15,8 +15,8 @@ use std::time::Duration;
 use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, ExpiredKeys, Origin};
-pub use files::{ImportFiles, import_files};
-pub use functions::{ShareFunctions, awaits_functions, share_functions};
+pub use files::import_files;
+pub use functions::{awaits_functions, share_functions};
 use rdb::load::Loader;
 use resp::Reply;
 use runtime::executor;
@@ -24,36 +24,32 @@ use store::DbIndex;
 
 use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
-use crate::command::Execute;
-use crate::ingress::cross_core::{LocateKeys, confirm_owners};
+use crate::core::Core;
+use crate::ingress::cross_core::confirm_owners;
 use crate::ingress::import::feed::{Command, Feed};
-use crate::keyspace::{HasData, with_expired_keys};
+use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
-use crate::process::env::HasEnv;
-use crate::scripts::{HasInternalClient, HasScripts, with_internal_client};
+use crate::scripts::with_internal_client;
 
 /// How long to wait for a core that takes no writes now.
 pub(super) const RETRY: Duration = Duration::from_millis(10);
 
-/// Runs imported commands on the cores that own their keys.
-pub trait ApplyImport: LocateKeys + Execute + HasInternalClient + HasScripts {}
-
 /// A reader of snapshots that checks them as the configuration says.
-fn snapshot_loader(host: &(impl HasEnv + HasData)) -> Loader {
-    Loader::new(host.env().config().persistence.rdbchecksum, host.data().settings().restore_checks.versions)
+fn snapshot_loader(core: &Core) -> Loader {
+    Loader::new(core.env.config().persistence.rdbchecksum, core.data.settings().restore_checks.versions)
 }
 
 /// Runs the complete commands of `feed`.
 ///
 /// # Errors
 /// Why the data cannot be taken, as part of a sentence.
-async fn apply(core: &RefCell<impl ApplyImport>, feed: &mut Feed) -> Result<(), String> {
+async fn apply(core: &RefCell<Core>, feed: &mut Feed) -> Result<(), String> {
     loop {
-        let commands = feed.next_commands(&core.borrow().data().settings().limits)?;
+        let commands = feed.next_commands(&core.borrow().data.settings().limits)?;
         if commands.is_empty() {
             return Ok(());
         }
-        while !try_import(&mut *core.borrow_mut(), &commands, &mut feed.db)? {
+        while !try_import(&mut core.borrow_mut(), &commands, &mut feed.db)? {
             executor::sleep(RETRY).await;
         }
         executor::yield_now().await;
@@ -61,12 +57,12 @@ async fn apply(core: &RefCell<impl ApplyImport>, feed: &mut Feed) -> Result<(), 
 }
 
 /// Runs `commands` as one cross-core transaction. Returns false, and runs none, if a core takes no writes now.
-fn try_import(host: &mut impl ApplyImport, commands: &[Command], db: &mut DbIndex) -> Result<bool, String> {
-    if host.begin_cross_core(true).is_err() {
+fn try_import(core: &mut Core, commands: &[Command], db: &mut DbIndex) -> Result<bool, String> {
+    if core.begin_cross_core(true).is_err() {
         return Ok(false);
     }
-    let is_ready = !host.on_cores(&host.all_cores(), |core| takes_writes(core)).contains(&false);
-    let outcome = with_expired_keys(host, ExpiredKeys::Keep, |core| {
+    let is_ready = !core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false);
+    let outcome = with_expired_keys(core, ExpiredKeys::Keep, |core| {
         if !is_ready {
             return Ok(false);
         }
@@ -80,13 +76,13 @@ fn try_import(host: &mut impl ApplyImport, commands: &[Command], db: &mut DbInde
         core.end_batch();
         outcome.map(|()| true)
     });
-    host.end_cross_core(true);
+    core.end_cross_core(true);
     outcome
 }
 
 /// Whether no pause, migration or script keeps this core from running the commands of another server now.
-pub(super) fn takes_writes(core: &impl ApplyImport) -> bool {
-    core.locator().holds_nothing_back() && !core.scripting().is_busy()
+pub(super) fn takes_writes(core: &Core) -> bool {
+    core.locator().holds_nothing_back() && !core.scripting.is_busy()
 }
 
 /// Says that the command with this `name` has failed, as part of a sentence.
@@ -108,8 +104,8 @@ pub(super) fn resolve_imported(args: &Args<'_>) -> Result<Option<CommandRef>, Er
 }
 
 /// The context of such a command.
-pub(super) fn imported_context(host: &impl HasEnv, db: DbIndex) -> ExecContext {
-    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(host.env().index(), db) }
+pub(super) fn imported_context(core: &Core, db: DbIndex) -> ExecContext {
+    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(core.env.index(), db) }
 }
 
 /// Fails if `reply` is an error.
@@ -123,14 +119,10 @@ pub(super) fn check_reply(reply: &Reply) -> Result<(), Error> {
 }
 
 /// Within a cross-core transaction: runs a command of another server on whichever cores have its keys.
-pub(super) fn run_imported(
-    host: &mut impl ApplyImport,
-    args: &Args<'_>,
-    db: &mut DbIndex,
-) -> Result<(), Error> {
+pub(super) fn run_imported(core: &mut Core, args: &Args<'_>, db: &mut DbIndex) -> Result<(), Error> {
     let Some(command) = resolve_imported(args)? else { return Ok(()) };
-    let (context, mut reply) = (imported_context(host, *db), Reply::default());
-    with_internal_client(host, &mut reply, context, |core, client| {
+    let (context, mut reply) = (imported_context(core, *db), Reply::default());
+    with_internal_client(core, &mut reply, context, |core, client| {
         core.call_once(client, command, args, None, context).map(|()| *db = client.db())
     })?;
     check_reply(&reply)

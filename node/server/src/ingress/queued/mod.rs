@@ -21,46 +21,39 @@ use base::probe::{self, Mark};
 use commands::Args;
 use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Lend, Run, ServerCommand};
 pub use outbox::{Outbox, submit_pipelines};
-pub use run::{HasGatekeeper, run_pieces};
+pub use run::run_pieces;
 use runtime::clock::TscInstant;
 
 use crate::blocking::{self, Blocked};
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
+use crate::core::Core;
 use crate::eviction::may_refuse_writes;
 use crate::ingress::queued::plan::Plan;
-use crate::ingress::{LocateKeys, RunForwarded, RunRequests};
 use crate::mesh::gates::{Admits, Refusal};
 use crate::process::env::Env;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
 
-/// What a request that is queued has its own core do.
-pub trait QueueRequests {
+impl Core {
     /// Gives the earlier commands of the running `client` their places at the gates, and runs those for this core. Returns
     /// false if some have to wait.
-    fn order_earlier_commands(&mut self, client: &mut Client, is_in_outbox: bool) -> bool;
-
-    /// See [`blocking::begin_search`].
-    fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>);
-}
-
-impl<H: RunForwarded> QueueRequests for H {
-    fn order_earlier_commands(&mut self, client: &mut Client, is_in_outbox: bool) -> bool {
+    pub fn order_earlier_commands(&mut self, client: &mut Client, is_in_outbox: bool) -> bool {
         if is_in_outbox {
             outbox::submit(self);
         }
-        let noted = self.telemetry().log_mark();
+        let noted = self.telemetry.log_mark();
         self.run_queued_pieces();
-        self.telemetry_mut().set_log_client(noted, client.peer(), client.name());
+        self.telemetry.set_log_client(noted, client.peer(), client.name());
         self.serve_blocked();
         self.answerer().take_own_replies(client);
-        self.clients_mut().release_ready(client);
-        self.clients_mut().begin_command(client);
+        self.clients.release_ready(client);
+        self.clients.begin_command(client);
         !self.forwarder().outbox().has_backlog(client.session())
     }
 
-    fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>) {
+    /// See [`blocking::begin_search`].
+    pub fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>) {
         blocking::begin_search(self, wait, owners);
     }
 }
@@ -76,9 +69,9 @@ fn is_sharded(command: CommandRef) -> bool {
 }
 
 /// Whether such a command concerns several cores, and it is known which of them passes it on to other processes.
-pub(super) fn has_publisher(host: &impl LocateKeys, command: CommandRef, args: &Args<'_>) -> bool {
-    host.env().process().core_count() > 1
-        && (!is_sharded(command) || host.locator().owner_of(key_slot(args[1])).is_some())
+pub(super) fn has_publisher(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
+    core.env.process().core_count() > 1
+        && (!is_sharded(command) || core.locator().owner_of(key_slot(args[1])).is_some())
 }
 
 /// Whether a command may write a key for which clients can block.
@@ -100,53 +93,48 @@ pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRe
 }
 
 /// Queues a request, or postpones it. Returns false if it cannot, and then nothing has happened.
-pub(super) fn start(
-    host: &mut impl RunRequests,
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> bool {
+pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
     let plan = match command.cross_core {
-        _ if host.env().process().core_count() == 1 => None,
+        _ if core.env.process().core_count() == 1 => None,
         CrossCore::Lend(Lend::FirstExisting) if command.may_block(args) => {
-            return pop::start(host, client, command, args);
+            return pop::start(core, client, command, args);
         }
-        CrossCore::Scan => scan::plan(&host.forwarder(), client, command, args),
-        CrossCore::Exec => Plan::of_transaction(&host.forwarder(), client),
+        CrossCore::Scan => scan::plan(&core.forwarder(), client, command, args),
+        CrossCore::Exec => Plan::of_transaction(&core.forwarder(), client),
         _ if command.may_block(args) => None,
-        _ => Plan::of_command(&host.forwarder(), client, command, args),
+        _ => Plan::of_command(&core.forwarder(), client, command, args),
     };
     let Some(mut plan) = plan else { return false };
     let (start, first) = (TscInstant::now(), plan.all.pieces[0].core);
-    let mut queued = queue(host, client, &mut plan);
+    let mut queued = queue(core, client, &mut plan);
     // To hold the cores instead would make the next request find them held, too.
     if queued == Err(Refusal::Held) {
-        let cores = plan.all.pieces.iter().map(|piece| piece.core).chain([host.env().index()]).collect();
-        if !host.take_turn(client.session(), &cores) {
+        let cores = plan.all.pieces.iter().map(|piece| piece.core).chain([core.env.index()]).collect();
+        if !core.take_turn(client.session(), &cores) {
             client.await_turn();
             return true;
         }
-        queued = host.between_transactions(&cores, |host| queue(host, client, &mut plan)).unwrap_or(queued);
+        queued = core.between_transactions(&cores, |core| queue(core, client, &mut plan)).unwrap_or(queued);
     }
     if queued.is_err() {
         probe::mark(Mark::GateRefusesTransaction);
         return false;
     }
-    host.telemetry_mut().count_way(Way::Queued);
+    core.telemetry.count_way(Way::Queued);
     if command.cross_core == CrossCore::Exec
         && let Some(transaction) = client.take_transaction()
     {
         for queued in transaction.queue() {
-            announce(host, client, queued.command, &Args::new(&queued.words()), first);
+            announce(core, client, queued.command, &Args::new(&queued.words()), first);
         }
         client.count_commands(transaction.queue().len() as u64);
-        host.call_counter().count(command, args, start, false);
+        core.call_counter().count(command, args, start, false);
     }
-    announce(host, client, command, args, first);
-    let (noted, counter) = (host.telemetry().log_mark(), host.call_counter());
+    announce(core, client, command, args, first);
+    let (noted, counter) = (core.telemetry.log_mark(), core.call_counter());
     counter.telemetry.log_large_request(counter.env, command, args);
-    host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
-    host.order_earlier_commands(client, false);
+    core.telemetry.set_log_client(noted, client.peer(), client.name());
+    core.order_earlier_commands(client, false);
     if command.cross_core == CrossCore::Scan && client.has_reply_queue() {
         // Further pages have no place in the order yet.
         client.await_sibling();
@@ -157,35 +145,29 @@ pub(super) fn start(
 }
 
 /// Shows a command to monitors. A message goes to other nodes from here, so that those of one client keep their order.
-fn announce(
-    host: &mut impl RunRequests,
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-    core: u16,
-) {
-    notify_monitors(host, client, command, args, core);
+fn announce(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>, core_index: u16) {
+    notify_monitors(core, client, command, args, core_index);
     if is_message(command) && !is_sharded(command) {
-        host.publisher().publish_on_bus(crate::pubsub::Kind::Channel, args[1], args[2]);
+        core.publisher().publish_on_bus(crate::pubsub::Kind::Channel, args[1], args[2]);
     }
 }
 
-fn queue(host: &mut impl RunRequests, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
+fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
     let Plan { all, steps, channels } = plan;
-    host.env().update_clock();
-    let (count, now_ms, proto) = (all.pieces.len(), host.env().now_ms(), client.proto());
+    core.env.update_clock();
+    let (count, now_ms, proto) = (all.pieces.len(), core.env.now_ms(), client.proto());
     all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
-    all.has_stream = host.env().process().replication().has_backlog();
+    all.has_stream = core.env.process().replication().has_backlog();
     // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
-    let is_logged = count > 1 && (all.has_stream || host.env().config().persistence.appendonly);
-    let pulses = host.mesh_mut().pulses();
+    let is_logged = count > 1 && (all.has_stream || core.env.config().persistence.appendonly);
+    let pulses = core.mesh.pulses();
     if is_logged
         && pulses.is_any_late(now_ms)
         && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms))
     {
         return Err(Refusal::Closed);
     }
-    let mut forwarder = host.forwarder();
+    let mut forwarder = core.forwarder();
     let process = forwarder.process();
     forwarder.queue_pieces(client, all, || match () {
         // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.

@@ -11,7 +11,7 @@ use commands::Args;
 use commands::table::CommandRef;
 
 use crate::client::reply_queue::Ahead;
-use crate::ingress::RunForwarded;
+use crate::core::Core;
 use crate::ingress::queued::may_fill;
 use crate::mesh::frame::{self, Header};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
@@ -98,25 +98,25 @@ impl Outbox {
 
 /// Queues the pipelines of this iteration. Returns whether there may have been any.
 #[inline]
-pub fn submit_pipelines(host: &mut impl RunForwarded) -> bool {
-    let has_work = host.forwarder().has_work();
+pub fn submit_pipelines(core: &mut Core) -> bool {
+    let has_work = core.forwarder().has_work();
     if has_work {
-        host.answerer().deliver_all_own_replies();
-        submit(host);
+        core.answerer().deliver_all_own_replies();
+        submit(core);
     }
     has_work
 }
 
-pub(super) fn submit(host: &mut impl RunForwarded) {
-    let outbox = host.forwarder().outbox();
+pub(super) fn submit(core: &mut Core) {
+    let outbox = core.forwarder().outbox();
     let mut all = mem::take(&mut outbox.all);
     outbox.number += 1;
-    if host.mesh().has_unsent_messages() {
+    if core.mesh.has_unsent_messages() {
         // They may tell of a subscription that an earlier request of a pipeline has made.
-        host.publish_journal();
-        host.mesh_mut().send_early();
+        core.publish_journal();
+        core.mesh.send_early();
     }
-    if host.mesh_mut().queue_pieces(&mut all, || Some(0)).is_ok() {
+    if core.mesh.queue_pieces(&mut all, || Some(0)).is_ok() {
         return;
     }
     let mut pipelines = BTreeMap::<SessionId, Vec<Command>>::new();
@@ -128,26 +128,26 @@ pub(super) fn submit(host: &mut impl RunForwarded) {
             pipelines.entry(header.session).or_default().push((piece.core, header.reply_seq, frame));
         }
     }
-    pipelines.into_iter().for_each(|(session, commands)| submit_alone(host, session, commands));
+    pipelines.into_iter().for_each(|(session, commands)| submit_alone(core, session, commands));
 }
 
-fn submit_alone(host: &mut impl RunForwarded, session: SessionId, mut commands: Vec<Command>) {
+fn submit_alone(core: &mut Core, session: SessionId, mut commands: Vec<Command>) {
     let (some_seq, mut all) = (commands[0].1, Pieces::default());
     commands.sort_by_key(|(_, reply_seq, _)| reply_seq.wrapping_sub(some_seq) as i32);
     commands.iter().for_each(|command| add_again(&mut all, command));
-    if host.mesh_mut().queue_pieces(&mut all, || Some(0)).is_ok() {
+    if core.mesh.queue_pieces(&mut all, || Some(0)).is_ok() {
         return;
     }
     probe::mark(Mark::GateRefusesPipeline);
-    let (core, reply_seq, frame) = commands.remove(0);
-    let backlog = host.forwarder().outbox().backlogs.entry(session).or_default();
+    let (core_index, reply_seq, frame) = commands.remove(0);
+    let backlog = core.forwarder().outbox().backlogs.entry(session).or_default();
     backlog.awaited = reply_seq;
     commands.into_iter().rev().for_each(|command| backlog.commands.push_front(command));
-    match host.mesh_mut().requests(core) {
+    match core.mesh.requests(core_index) {
         Some(requests) => requests.extend(frame),
         None => {
-            host.postponed_mut().push_frames(session, &frame);
-            host.postponed_mut().retry();
+            core.postponed.push_frames(session, &frame);
+            core.postponed.retry();
         }
     }
 }

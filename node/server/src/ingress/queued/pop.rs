@@ -8,7 +8,7 @@ use crate::blocking::{Blocked, first_existing};
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::command::Demand;
-use crate::ingress::RunRequests;
+use crate::core::Core;
 use crate::ingress::cross_core::{copies, keys_of};
 use crate::mesh::frame::Words;
 use crate::pubsub::monitor::notify_monitors;
@@ -18,52 +18,47 @@ use crate::telemetry::Way;
 const KEYS_MAX: usize = 16;
 
 /// Returns false if some core may refuse the command or hold it back, and then nothing has happened.
-pub(super) fn start(
-    host: &mut impl RunRequests,
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> bool {
-    let (own, keys) = (host.env().index(), keys_of(command, args));
-    let forwarder = host.forwarder();
+pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
+    let (own, keys) = (core.env.index(), keys_of(command, args));
+    let forwarder = core.forwarder();
     let owners: Option<Vec<u16>> = keys.iter().map(|key| forwarder.owner_of(own, key_slot(key))).collect();
     let Some(owners) = owners.filter(|owners| (1..=KEYS_MAX).contains(&owners.len())) else { return false };
     let here = owners.iter().take_while(|core| **core == own).count();
-    if host.process_refuses_commands()
-        || host.refuses_commands()
-        || host.env().config().ringmaster.synchronous_replication
-        || host.env().process().any_core_holds_writes()
-        || host.check_owner(Demand::request(command, command.flags), false).is_err()
-        || here == 0 && host.data().keys().total_in_slot(key_slot(keys[0])) > 0
+    if core.process_refuses_commands()
+        || core.refuses_commands()
+        || core.env.config().ringmaster.synchronous_replication
+        || core.env.process().any_core_holds_writes()
+        || core.check_owner(Demand::request(command, command.flags), false).is_err()
+        || here == 0 && core.data.keys().total_in_slot(key_slot(keys[0])) > 0
     {
         return false;
     }
-    host.telemetry_mut().count_way(if here == keys.len() { Way::Local } else { Way::Queued });
-    notify_monitors(host, client, command, args, own);
-    let (context, mut words, mut block) = (host.exec_context(client), Words::from_slice(args), None);
-    let found = first_existing(host, context.db, &keys[..here]);
+    core.telemetry.count_way(if here == keys.len() { Way::Local } else { Way::Queued });
+    notify_monitors(core, client, command, args, own);
+    let (context, mut words, mut block) = (core.exec_context(client), Words::from_slice(args), None);
+    let found = first_existing(core, context.db, &keys[..here]);
     if found.is_none() {
         // On a key that is not here, the handler checks the arguments and tells how to wait.
         let _ = command.each_key(args, &mut |at| words[at] = keys[0]);
     }
-    found.inspect(|key| host.telemetry_mut().bill_slot(key_slot(key)));
-    let (mark, noted) = (client.reply().mark(), host.telemetry().log_mark());
-    let ran = host.run_data_then(client.reply_mut(), command, &Args::new(&words), None, context, |host| {
-        block = host.data_mut().effects_mut().block.take();
+    found.inspect(|key| core.telemetry.bill_slot(key_slot(key)));
+    let (mark, noted) = (client.reply().mark(), core.telemetry.log_mark());
+    let ran = core.run_data_then(client.reply_mut(), command, &Args::new(&words), None, context, |core| {
+        block = core.data.effects_mut().block.take();
     });
     if let Err(error) = ran {
-        host.telemetry_mut().fail(client.reply_mut(), mark, &error);
+        core.telemetry.fail(client.reply_mut(), mark, &error);
     }
-    host.telemetry_mut().set_log_client(noted, client.peer(), client.name());
+    core.telemetry.set_log_client(noted, client.peer(), client.name());
     let Some(mut block) = block else {
         client.count_commands(1);
-        host.serve_blocked();
+        core.serve_blocked();
         return true;
     };
     block.keys = copies(&keys[..here]);
     // The siblings cannot look at the client to find its user.
     let context = ExecContext { user: Some(client.user().id()), ..context };
-    host.begin_search(
+    core.begin_search(
         Blocked::new(command, copies(args.iter()), Slot::ZERO, block, client.proto(), context),
         owners,
     );

@@ -10,14 +10,14 @@ use runtime::clock::TscInstant;
 
 use crate::blocking::{BlockedClients, serve_local_waiters};
 use crate::command::Demand;
+use crate::core::Core;
 use crate::eviction::make_room;
-use crate::ingress::RunForwarded;
 use crate::ingress::cross_core::slot_of;
 use crate::ingress::forwarded::{context_of, run_commands};
 use crate::ingress::queued::{is_message, is_sharded, scan};
 use crate::mesh::Mesh;
 use crate::mesh::frame::{self, Header, Words};
-use crate::mesh::gates::{Admits, Piece, Promise, RunPieces};
+use crate::mesh::gates::{Admits, Piece, Promise};
 use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::pubsub::Kind;
@@ -32,15 +32,15 @@ view! {
         blocked: &'a BlockedClients,
         migration: &'a Migration,
     }
-    pub trait HasGatekeeper { fn gatekeeper(&mut self); }
+    pub fn gatekeeper(&mut self);
 }
 
 /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
-fn can_run(host: &impl RunForwarded) -> Admits {
-    if host.pause().until_ms(host.env().now_ms()).is_some() {
+fn can_run(core: &Core) -> Admits {
+    if core.pause.until_ms(core.env.now_ms()).is_some() {
         Admits::Messages
     // A lease can end at any moment, so synchronous replication allows no promise to a transaction.
-    } else if host.env().config().ringmaster.synchronous_replication || host.is_loading() {
+    } else if core.env.config().ringmaster.synchronous_replication || core.is_loading() {
         Admits::Commands
     } else {
         Admits::Writes
@@ -49,33 +49,35 @@ fn can_run(host: &impl RunForwarded) -> Admits {
 
 /// What this core can promise.
 #[inline]
-fn admits(host: &impl RunForwarded) -> Admits {
-    let process = host.env().process();
+fn admits(core: &Core) -> Admits {
+    let process = core.env.process();
     if !process.has_ingress()
         || process.core_count() == 1
-        || !host.cluster().is_ok()
-        || host.pause().is_throttled()
+        || !core.cluster.is_ok()
+        || core.pause.is_throttled()
 // Pieces would run when the script goes on, and no longer get BUSY.
-|| host.scripting().is_busy()
+|| core.scripting.is_busy()
     {
         return Admits::Messages;
     }
-    let allows = |command| host.check_owner(Demand::request(command, table::READONLY), false).is_ok();
-    can_run(host).min(match () {
-        () if host.cluster().myself().is_replica() => Admits::Commands,
-        () if !host.refuses_commands() => Admits::Writes,
+    let allows = |command| core.check_owner(Demand::request(command, table::READONLY), false).is_ok();
+    can_run(core).min(match () {
+        () if core.cluster.myself().is_replica() => Admits::Commands,
+        () if !core.refuses_commands() => Admits::Writes,
         () if table::find(b"get").is_some_and(allows) => Admits::Reads,
         () => Admits::Commands,
     })
 }
 
-impl<H: RunForwarded> RunPieces for H {
-    fn run_pieces(&mut self, count: u64) {
+impl Core {
+    /// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
+    pub fn run_pieces(&mut self, count: u64) {
         run_pieces(self, count);
     }
 
+    /// Makes the gate show what this core can promise now. Returns whether that is a change.
     #[inline]
-    fn update_gate(&mut self) -> bool {
+    pub fn update_gate(&mut self) -> bool {
         let admits = admits(self);
         let Gatekeeper { env, mesh, cluster, blocked, migration } = self.gatekeeper();
         if admits == Admits::Messages {
@@ -96,95 +98,96 @@ impl<H: RunForwarded> RunPieces for H {
         )
     }
 
-    fn admits_writes_in(&self, slot: Slot) -> bool {
+    /// Whether this core could promise any transaction on `slot`.
+    pub fn admits_writes_in(&self, slot: Slot) -> bool {
         admits(self) == Admits::Writes
             && self.locator().serves_settled(slot)
-            && !self.migration().may_hold_writes()
+            && !self.migration.may_hold_writes()
     }
 }
 
 /// Runs those of the first `count` pieces of this core that have not run.
-pub fn run_pieces(host: &mut impl RunForwarded, count: u64) {
-    if !host.mesh().gates().has_pieces_up_to(count) {
+pub fn run_pieces(core: &mut Core, count: u64) {
+    if !core.mesh.gates().has_pieces_up_to(count) {
         return;
     }
-    let mut reply = Reply::with_buffer(host.clients_mut().take_buffer(), Proto::default());
-    let interrupted = host.telemetry_mut().begin_request(0);
-    host.telemetry_mut().timer().stop();
+    let mut reply = Reply::with_buffer(core.clients.take_buffer(), Proto::default());
+    let interrupted = core.telemetry.begin_request(0);
+    core.telemetry.timer().stop();
     // Evictions are no part of a transaction.
-    make_room(host);
-    while let Some(piece) = host.mesh_mut().gates_mut().next_piece(count) {
-        probe::require(|| can_run(host) >= piece.needs, "a gate keeps its promise");
+    make_room(core);
+    while let Some(piece) = core.mesh.gates_mut().next_piece(count) {
+        probe::require(|| can_run(core) >= piece.needs, "a gate keeps its promise");
         if let Some((session, reply_seq)) = piece.reply_to {
-            let noted = host.telemetry().log_mark();
-            run_piece(host, &piece, &mut reply);
-            host.log_clients().set_log_client(session, noted);
-            host.answerer().answer(session, reply_seq, &reply);
+            let noted = core.telemetry.log_mark();
+            run_piece(core, &piece, &mut reply);
+            core.log_clients().set_log_client(session, noted);
+            core.answerer().answer(session, reply_seq, &reply);
             reply.clear();
         } else {
             base::prefetch::bytes(&piece.frames);
-            run_commands(host, &piece.frames, true);
+            run_commands(core, &piece.frames, true);
         }
         if piece.needs == Admits::Writes {
             probe::mark(Mark::QueuedTransactionWrites);
             // A client that needs the lock stays due, for the event loop.
-            serve_local_waiters(host);
-            make_room(host);
+            serve_local_waiters(core);
+            make_room(core);
         }
-        host.mesh().gates().finish(piece);
+        core.mesh.gates().finish(piece);
     }
-    host.telemetry_mut().timer().stop();
-    host.telemetry_mut().resume_request(interrupted);
-    host.clients_mut().give_buffer(reply.into_buffer());
+    core.telemetry.timer().stop();
+    core.telemetry.resume_request(interrupted);
+    core.clients.give_buffer(reply.into_buffer());
 }
 
 /// Runs the piece of a transaction as one batch, and writes its answer (`client::assembly`).
-fn run_piece(host: &mut impl RunForwarded, piece: &Piece, reply: &mut Reply) {
+fn run_piece(core: &mut Core, piece: &Piece, reply: &mut Reply) {
     let is_shared = piece.tickets.aof.is_some() || piece.tickets.stream.is_some();
     // Keys that the transaction gives one time to live get one expiry.
-    let now_ms = host.env().set_clock(piece.now_ms);
-    host.begin_batch();
+    let now_ms = core.env.set_clock(piece.now_ms);
+    core.begin_batch();
     let (mut frames, mut words) = (&piece.frames[..], Words::new());
     while !frames.is_empty() {
         let (before, header) = (frames.len(), frame::read_request_into(&mut frames, &mut words));
         let (command, args) = (header.command(), &Args::new(&words));
         reply.proto = header.proto;
         if command.cross_core == CrossCore::Scan {
-            scan::run_page(host, piece, &header, args, reply);
+            scan::run_page(core, piece, &header, args, reply);
             break;
         }
         if reply.is_empty() {
             reply.raw(&piece.core.to_le_bytes());
         }
-        host.propagation_mut().set_step(is_shared.then_some(header.reply_seq.into()));
-        host.telemetry_mut().begin_request(before - frames.len());
+        core.propagation.set_step(is_shared.then_some(header.reply_seq.into()));
+        core.telemetry.begin_request(before - frames.len());
         let (mark, slot) = (reply.mark(), slot_of(command, args));
         if is_message(command) {
-            deliver(host, &header, args, reply);
-        } else if let Err(error) = host.run_data(reply, command, args, slot, context_of(&header, false)) {
-            host.telemetry_mut().fail(reply, mark, &error);
+            deliver(core, &header, args, reply);
+        } else if let Err(error) = core.run_data(reply, command, args, slot, context_of(&header, false)) {
+            core.telemetry.fail(reply, mark, &error);
         }
         let len = reply.len() - reply.len_at(mark);
-        host.telemetry_mut().finish_request(len);
+        core.telemetry.finish_request(len);
     }
-    host.end_batch();
+    core.end_batch();
     if is_shared {
-        host.seal_share(&piece.tickets);
+        core.seal_share(&piece.tickets);
     }
-    host.env().set_clock(now_ms);
+    core.env.set_clock(now_ms);
 }
 
 /// Sends a message to the subscribers on this core.
-fn deliver(host: &mut impl RunForwarded, header: &Header, args: &Args<'_>, reply: &mut Reply) {
+fn deliver(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) {
     let (command, start) = (header.command(), TscInstant::now());
     let (kind, name) =
         if is_sharded(command) { (Kind::Shard, "SPUBLISH") } else { (Kind::Channel, "PUBLISH") };
-    reply.integer(host.publisher().publish_here(kind, args[1], &args.to_bytes(2), Audience::All) as i64);
+    reply.integer(core.publisher().publish_here(kind, args[1], &args.to_bytes(2), Audience::All) as i64);
     if header.counts {
         if kind == Kind::Shard {
-            host.publisher().publish_on_bus(kind, args[1], args[2]);
+            core.publisher().publish_on_bus(kind, args[1], args[2]);
         }
-        host.publish_to_replicas(&[name.as_bytes(), args[1], args[2]]);
-        host.call_counter().count(command, args, start, false);
+        core.publish_to_replicas(&[name.as_bytes(), args[1], args[2]]);
+        core.call_counter().count(command, args, start, false);
     }
 }

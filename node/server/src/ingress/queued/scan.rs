@@ -12,7 +12,7 @@ use resp::{IntegerText, Reply, parse_integer};
 use crate::client::assembly::{LAST_PAGE, read_page};
 use crate::client::connection::Client;
 use crate::client::reply_queue::to_bytes;
-use crate::ingress::RunForwarded;
+use crate::core::Core;
 use crate::ingress::forward::Forwarder;
 use crate::ingress::forwarded::context_of;
 use crate::ingress::queued::plan::Plan;
@@ -46,19 +46,13 @@ fn plan_page(forwarder: &Forwarder<'_>, own: u16, header: Header, args: &Args<'_
 }
 
 /// Writes one page, and queues the next one if the call goes on.
-pub(super) fn run_page(
-    host: &mut impl RunForwarded,
-    piece: &Piece,
-    header: &Header,
-    args: &Args<'_>,
-    reply: &mut Reply,
-) {
-    let (end, mut page) = (host.mesh().gates().end_of_range(header.slot), Reply::new(header.proto));
-    host.data_mut().set_scan_end(end);
-    let outcome = host.run_data(&mut page, header.command(), args, None, context_of(header, false));
-    host.data_mut().set_scan_end(SLOT_COUNT);
+pub(super) fn run_page(core: &mut Core, piece: &Piece, header: &Header, args: &Args<'_>, reply: &mut Reply) {
+    let (end, mut page) = (core.mesh.gates().end_of_range(header.slot), Reply::new(header.proto));
+    core.data.set_scan_end(end);
+    let outcome = core.run_data(&mut page, header.command(), args, None, context_of(header, false));
+    core.data.set_scan_end(SLOT_COUNT);
     if let Err(error) = outcome {
-        host.telemetry_mut().fail(&mut page, (0, 0), &error);
+        core.telemetry.fail(&mut page, (0, 0), &error);
     }
     let page = to_bytes(&page);
     let goes_on = read_page(&page).is_some_and(|(cursor, keys)| {
@@ -66,7 +60,7 @@ pub(super) fn run_page(
         cursor == end as u64
             && missing > 0
             && header.hops + 1 < PAGES_MAX
-            && queue_next_page(host, piece, header, args, (end, missing))
+            && queue_next_page(core, piece, header, args, (end, missing))
     });
     reply.raw(&(u16::from(header.hops) | if goes_on { 0 } else { LAST_PAGE }).to_le_bytes());
     reply.raw(&page);
@@ -80,7 +74,7 @@ fn count_of(args: &Args<'_>) -> i64 {
 
 /// Returns false if the next owner does not take the page. The client then gets the cursor of that page.
 fn queue_next_page(
-    host: &mut impl RunForwarded,
+    core: &mut Core,
     piece: &Piece,
     header: &Header,
     args: &Args<'_>,
@@ -90,9 +84,9 @@ fn queue_next_page(
     let mut words = Words::from_slice(&[args[0], cursor.as_bytes(), b"COUNT", count.as_bytes()]);
     let others = args[2..].chunks_exact(2).filter(|option| !option[0].eq_ignore_ascii_case(b"count"));
     others.for_each(|option| words.extend_from_slice(option));
-    let (forwarder, header) = (host.forwarder(), Header { hops: header.hops + 1, counts: false, ..*header });
+    let (forwarder, header) = (core.forwarder(), Header { hops: header.hops + 1, counts: false, ..*header });
     let Some(mut plan) = plan_page(&forwarder, piece.core, header, &Args::new(&words)) else { return false };
     probe::mark(Mark::ScanGoesToNextCore);
     plan.all.pieces[0].now_ms = piece.now_ms;
-    host.mesh_mut().queue_pieces(&mut plan.all, || Some(piece.reply_to?.1)).is_ok()
+    core.mesh.queue_pieces(&mut plan.all, || Some(piece.reply_to?.1)).is_ok()
 }

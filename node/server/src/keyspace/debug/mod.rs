@@ -12,7 +12,8 @@ use store::types::list::NodeRef;
 use store::{DbIndex, EntryRef, Keyspace};
 
 use crate::client::call::Call;
-use crate::keyspace::{Data, HasData, HasKeyReader, HasKeyWriter, in_database};
+use crate::core::Core;
+use crate::keyspace::{Data, in_database};
 
 const BAD_THRESHOLD: Error =
     Error::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb");
@@ -25,8 +26,8 @@ fn entry<'a>(data: &'a Data, db: DbIndex, key: &[u8]) -> Result<EntryRef<'a>, Er
 }
 
 /// DEBUG OBJECT key [fast]
-pub fn object(host: &impl HasKeyReader, call: &mut Call<'_>) -> CommandResult {
-    let reader = host.key_reader();
+pub fn object(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let reader = core.key_reader();
     let entry = entry(reader.data, call.client.db(), call.args[2])?;
     let clock = entry.clock();
     // A key is stored in the allocation of its value, so its address changes when the value moves.
@@ -64,13 +65,10 @@ fn describe_quicklist(text: &mut String, list: &List, data: &Data, fast: bool) {
 }
 
 /// DEBUG HTSTATS db [full]
-pub fn table_stats(host: &mut impl HasData, call: &mut Call<'_>) -> CommandResult {
-    let db = host
-        .data()
-        .settings()
-        .database(call.client.origin(), call.args.integer(2)?)
-        .map_err(|_| NO_SUCH_DB)?;
-    let text = in_database(host, db, |host| describe_tables(host.data().keys()));
+pub fn table_stats(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let db =
+        core.data.settings().database(call.client.origin(), call.args.integer(2)?).map_err(|_| NO_SUCH_DB)?;
+    let text = in_database(core, db, |core| describe_tables(core.data.keys()));
     call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }
@@ -91,27 +89,24 @@ fn describe_tables(keys: &Keyspace) -> String {
 ///
 /// Only WATCH notices the new keys: they are not propagated, and no notifications are sent. If the command runs on all
 /// cores, each core creates the keys of its own slots.
-pub fn populate(
-    host: &mut (impl HasData + HasKeyReader + HasKeyWriter),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn populate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let count = not_negative(args, 2)?;
     let prefix = args.get(3).copied().unwrap_or(b"key");
     let size = if args.len() > 4 { not_negative(args, 4)? } else { 0 };
-    if size > host.data().settings().string_max as u64 {
+    if size > core.data.settings().string_max as u64 {
         return Err(error::STRING_TOO_LONG);
     }
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if call.part.is_some() && host.key_reader().cluster.owner(key_slot(&key)) != Owner::Me {
+        if call.part.is_some() && core.key_reader().cluster.owner(key_slot(&key)) != Owner::Me {
             continue;
         }
         let mut value = format!("value:{number}").into_bytes();
         if size > 0 {
             value.resize(size as usize, 0);
         }
-        in_database(host, call.client.db(), |host| host.key_writer().populate(&key, &value));
+        in_database(core, call.client.db(), |core| core.key_writer().populate(&key, &value));
     }
     call.client.reply_mut().ok();
     Ok(())
@@ -141,10 +136,10 @@ fn parse_memory(text: &str) -> Option<u64> {
 const THRESHOLD_MAX: u64 = (4 << 30) - (1 << 20);
 
 /// DEBUG QUICKLIST-PACKED-THRESHOLD size
-pub fn packed_threshold(host: &mut impl HasData, call: &mut Call<'_>) -> CommandResult {
+pub fn packed_threshold(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let bytes = std::str::from_utf8(call.args[2]).ok().and_then(parse_memory);
     let bytes = bytes.filter(|bytes| *bytes <= THRESHOLD_MAX).ok_or(BAD_THRESHOLD)?;
-    host.data_mut().set_packed_threshold(bytes as usize);
+    core.data.set_packed_threshold(bytes as usize);
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -11,10 +11,11 @@ use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::keyspace::{self, ChangeKeys, Data};
+use crate::core::Core;
+use crate::keyspace::{self, Data};
+use crate::migration::Migration;
 use crate::migration::atomic::imports::{Import, send_word};
 use crate::migration::atomic::role_forbids_migration;
-use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::replication::Replication;
@@ -36,44 +37,41 @@ view! {
         replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
-    pub trait HasImportCleaner { fn import_cleaner(&mut self); }
+    pub fn import_cleaner(&mut self);
 }
 
-/// What it takes to end a migration early, and to delete the keys that it has brought.
-pub trait AbortHost: HasImportCleaner + HasMigration + ChangeKeys {}
-
 /// Cancels an export or an import. Returns false if its keys are not on their way.
-pub fn cancel_migration(host: &mut impl AbortHost, name: NodeId) -> bool {
-    let Some(import) = host.migration_mut().imports.take(|import| import.name == name) else {
-        return host.migration_mut().exports.cancel(name);
+pub fn cancel_migration(core: &mut Core, name: NodeId) -> bool {
+    let Some(import) = core.migration.imports.take(|import| import.name == name) else {
+        return core.migration.exports.cancel(name);
     };
-    drop_import(host, &import, "Cancelled");
-    let ImportCleaner { env, migration, .. } = host.import_cleaner();
+    drop_import(core, &import, "Cancelled");
+    let ImportCleaner { env, migration, .. } = core.import_cleaner();
     migration.log.end(env, name, "cancelled", "");
     true
 }
 
 /// Fails all exports and imports. Call this before whole databases change: source and target would differ.
-pub fn fail_slot_migrations(host: &mut impl AbortHost) {
+pub fn fail_slot_migrations(core: &mut Core) {
     const WHY: &str = "Data was flushed";
-    host.migration_mut().exports.fail_all(WHY);
-    fail_imports_if(host, WHY, |_, _| true);
+    core.migration.exports.fail_all(WHY);
+    fail_imports_if(core, WHY, |_, _| true);
 }
 
 /// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are applied: a
 /// master must write nothing during the pause of a failover, and a replica nothing of its own.
-pub fn fail_hopeless_imports(host: &mut impl AbortHost) {
-    match role_forbids_migration(host.import_cleaner().cluster) {
-        Some(why) => fail_imports_if(host, why, |_, _| true),
-        None => fail_imports_if(host, "Slots are no longer owned by source node", |cluster, import| {
+pub fn fail_hopeless_imports(core: &mut Core) {
+    match role_forbids_migration(core.import_cleaner().cluster) {
+        Some(why) => fail_imports_if(core, why, |_, _| true),
+        None => fail_imports_if(core, "Slots are no longer owned by source node", |cluster, import| {
             !owns_all(cluster, import.source, &import.slots)
         }),
     }
 }
 
 /// Fails the imports whose source has been silent for `repl-timeout`. Call this once a second.
-pub fn fail_silent_imports(host: &mut impl AbortHost) {
-    let ImportCleaner { env, clients, migration, .. } = host.import_cleaner();
+pub fn fail_silent_imports(core: &mut Core) {
+    let ImportCleaner { env, clients, migration, .. } = core.import_cleaner();
     for Import { sender, progress, .. } in migration.imports.iter_mut() {
         let Some(source) = clients.of_mut(*sender) else { continue };
         progress.count_silence(source.active_ms());
@@ -83,47 +81,47 @@ pub fn fail_silent_imports(host: &mut impl AbortHost) {
         }
     }
     let limit_s = env.config().replication.repl_timeout;
-    fail_imports_if(host, "Timed out waiting for the source", |_, import| {
+    fail_imports_if(core, "Timed out waiting for the source", |_, import| {
         import.progress.is_silent_for(limit_s)
     });
 }
 
 /// Fails the import of `session`, if it has one, because a command that it had to wait for failed.
-pub fn fail_import_of(host: &mut impl AbortHost, session: SessionId, error: &Error) {
-    if host.migration().imports.of(session).is_some() {
+pub fn fail_import_of(core: &mut Core, session: SessionId, error: &Error) {
+    if core.migration.imports.of(session).is_some() {
         warning!("A command of a slot migration failed: {error}");
-        fail_import_because(host, session, COMMAND_FAILED);
+        fail_import_because(core, session, COMMAND_FAILED);
     }
 }
 
 /// Fails the import of `session`, if it has one.
-pub fn fail_import_because(host: &mut impl AbortHost, session: SessionId, why: &str) {
-    if let Some(import) = host.migration_mut().imports.take_of(session) {
-        drop_import(host, &import, why);
+pub fn fail_import_because(core: &mut Core, session: SessionId, why: &str) {
+    if let Some(import) = core.migration.imports.take_of(session) {
+        drop_import(core, &import, why);
     }
 }
 
 /// Fails the import of `client`, if it has one. The client has been taken out of the table.
-pub fn fail_import(host: &mut impl AbortHost, client: &mut Client, why: &str) {
-    if let Some(import) = host.migration_mut().imports.take_of(client.session()) {
-        drop_import(host, &import, why);
+pub fn fail_import(core: &mut Core, client: &mut Client, why: &str) {
+    if let Some(import) = core.migration.imports.take_of(client.session()) {
+        drop_import(core, &import, why);
         client.shut();
     }
 }
 
-fn fail_imports_if(host: &mut impl AbortHost, why: &str, fails: impl Fn(&Cluster, &Import) -> bool) {
+fn fail_imports_if(core: &mut Core, why: &str, fails: impl Fn(&Cluster, &Import) -> bool) {
     loop {
-        let ImportCleaner { cluster, migration, .. } = host.import_cleaner();
+        let ImportCleaner { cluster, migration, .. } = core.import_cleaner();
         let Some(import) = migration.imports.take(|import| fails(cluster, import)) else { return };
-        drop_import(host, &import, why);
+        drop_import(core, &import, why);
     }
 }
 
 /// Deletes the keys of an import that has been removed, and closes its connection.
-pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
+pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
     probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
-    let ImportCleaner { cluster, replication, .. } = host.import_cleaner();
+    let ImportCleaner { cluster, replication, .. } = core.import_cleaner();
     replication.end_offer(&import.slots);
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
@@ -131,9 +129,9 @@ pub fn drop_import(host: &mut impl AbortHost, import: &Import, why: &str) {
             replication.send_move_note(cluster, MoveNote::Dropped, &import.slots);
         }
         let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();
-        keyspace::delete_slots(host, &foreign);
+        keyspace::delete_slots(core, &foreign);
     }
-    let ImportCleaner { env, clients, data, migration, .. } = host.import_cleaner();
+    let ImportCleaner { env, clients, data, migration, .. } = core.import_cleaner();
     migration.imports.hide_keys(data);
     migration.log.end(env, import.name, "failed", why);
     if clients.of(import.sender).is_some() {

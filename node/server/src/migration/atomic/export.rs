@@ -12,13 +12,9 @@ use runtime::executor;
 use runtime::log::{notice, warning};
 use store::Databases;
 
-use crate::client::pause::Resume;
-use crate::cluster_node::{ClusterEvents, HasCluster, HasClusterNode};
-use crate::command::Execute;
-use crate::coordinator::Coordinate;
-use crate::eviction::EvictionHost;
+use crate::core::Core;
 use crate::keyspace::Data;
-use crate::mesh::HasMesh;
+use crate::migration::Migration;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::grant::Grant;
 use crate::migration::atomic::link::{Link, establish_command, log_in_to};
@@ -27,13 +23,9 @@ use crate::migration::atomic::role_forbids_migration;
 use crate::migration::atomic::sender::Sender;
 use crate::migration::atomic::to_redis::RedisRequest;
 use crate::migration::log::{Direction, MigrationJob, random_name};
-use crate::migration::{HasMigration, Migration};
 use crate::process::env::Env;
-use crate::replication::{HasReplication, Replication};
-use crate::scheduler::HasScheduler;
-use crate::scheduler::tasks::Spawn;
-use crate::scripts::{HasScripts, spawn_between_scripts};
-use crate::tls::HasTls;
+use crate::replication::Replication;
+use crate::scripts::spawn_between_scripts;
 
 /// How often to check whether the keys that have left are freed.
 const FREED_POLL: Duration = Duration::from_millis(10);
@@ -50,64 +42,44 @@ view! {
         replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
-    pub trait HasExporter { fn exporter(&mut self); }
-}
-
-/// What it takes to send slots in a task, to pause and resume their writes, and to tell `maxmemory` about copies.
-pub trait ExportHost:
-    HasExporter
-    + HasMigration
-    + HasCluster
-    + HasClusterNode
-    + HasReplication
-    + HasMesh
-    + HasTls
-    + HasScheduler
-    + HasScripts
-    + Coordinate
-    + Spawn
-    + EvictionHost
-    + ClusterEvents
-    + Resume
-    + Execute
-{
+    pub fn exporter(&mut self);
 }
 
 /// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables. A Redis node
 /// must have `asked` for them.
-pub fn begin_export(host: &mut impl ExportHost, slots: SlotSet, target: NodeId, asked: Option<RedisRequest>) {
+pub fn begin_export(core: &mut Core, slots: SlotSet, target: NodeId, asked: Option<RedisRequest>) {
     let numbers: Vec<Slot> = slots.iter().collect();
-    let name = host.exporter().begin(slots, target, asked.as_ref().map(|request| request.name));
+    let name = core.exporter().begin(slots, target, asked.as_ref().map(|request| request.name));
     notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
-    host.update_event_recording();
-    spawn_between_scripts(host, move |host| async move {
-        let task = Task { host, name, slots: numbers, target, is_paused: Cell::new(false) };
+    core.update_event_recording();
+    spawn_between_scripts(core, move |core| async move {
+        let task = Task { core, name, slots: numbers, target, is_paused: Cell::new(false) };
         let mut duplicated_bytes = 0;
         let outcome = task.run(asked, &mut duplicated_bytes).await;
-        end_export(&mut *task.host.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
+        end_export(&mut *task.core.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
         task.await_freeing(duplicated_bytes).await;
     });
 }
 
 /// Removes the export `name`, and resumes the commands that have waited for it.
 fn end_export(
-    host: &mut impl ExportHost,
+    core: &mut Core,
     name: NodeId,
     slots: &[Slot],
     is_paused: bool,
     outcome: Result<(), MigrationError>,
 ) {
-    let Exporter { env, cluster, migration, .. } = host.exporter();
+    let Exporter { env, cluster, migration, .. } = core.exporter();
     migration.exports.end(name);
     cluster.end_grant(slots, env.bus_now());
-    host.cluster_changed();
-    host.update_event_recording();
-    host.update_recording();
+    core.cluster_changed();
+    core.update_event_recording();
+    core.update_recording();
     if is_paused {
-        slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
-        host.propagation_mut().journal_mut().end_leaving(slots, outcome.is_ok());
+        slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.allow_writes(*slot));
+        core.propagation.journal_mut().end_leaving(slots, outcome.is_ok());
     }
-    host.resume_paused();
+    core.resume_paused();
     if outcome.is_err() {
         probe::mark(Mark::ExportFails);
     }
@@ -116,9 +88,9 @@ fn end_export(
         "" => notice!("Slot migration {name} finished. State: {state}"),
         why => warning!("Slot migration {name} finished. State: {state}, Message: {why}"),
     }
-    let Exporter { env, migration, .. } = host.exporter();
+    let Exporter { env, migration, .. } = core.exporter();
     migration.log.end(env, name, state, &message);
-    host.serve_blocked();
+    core.serve_blocked();
 }
 
 impl Exporter<'_> {
@@ -174,8 +146,8 @@ impl Exporter<'_> {
 }
 
 /// An export that is running.
-struct Task<H> {
-    host: Rc<RefCell<H>>,
+struct Task {
+    core: Rc<RefCell<Core>>,
     name: NodeId,
     slots: Vec<Slot>,
     target: NodeId,
@@ -183,22 +155,22 @@ struct Task<H> {
     is_paused: Cell<bool>,
 }
 
-impl<H: ExportHost> Task<H> {
+impl Task {
     /// Adds its part of `Exports::duplicated_bytes` to `duplicated_bytes`.
     async fn run(
         &self,
         asked: Option<RedisRequest>,
         duplicated_bytes: &mut u64,
     ) -> Result<(), MigrationError> {
-        while self.host.borrow_mut().announce_obstacle().is_err() {
+        while self.core.borrow_mut().announce_obstacle().is_err() {
             executor::yield_now().await;
         }
         self.grant().await_replicas().await?;
         let link = match asked {
-            Some(request) => request.accept(&self.host).await?,
+            Some(request) => request.accept(&self.core).await?,
             None => self.connect().await?,
         };
-        let mut sender = Sender::new(&self.host, self.name, self.target, link);
+        let mut sender = Sender::new(&self.core, self.name, self.target, link);
         self.enter("snapshotting")?;
         sender.send_all(&self.slots, duplicated_bytes).await?;
         sender.link.end_snapshot().await?;
@@ -206,17 +178,15 @@ impl<H: ExportHost> Task<H> {
         sender.catch_up().await?;
         self.enter("failover-paused")?;
         let limit = {
-            let mut host = self.host.borrow_mut();
-            self.slots
-                .iter()
-                .for_each(|slot| host.migration_mut().migrate.migrating_keys.block_writes(*slot));
+            let mut core = self.core.borrow_mut();
+            self.slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.block_writes(*slot));
             self.is_paused.set(true);
-            if host.mesh().core_of(self.target).is_some() {
-                host.propagation_mut().journal_mut().begin_leaving(&self.slots);
+            if core.mesh.core_of(self.target).is_some() {
+                core.propagation.journal_mut().begin_leaving(&self.slots);
                 // A key that is evicted here from now on lives on there.
-                self.slots.iter().for_each(|slot| host.data_mut().write_slot_to_snapshots(*slot));
+                self.slots.iter().for_each(|slot| core.data.write_slot_to_snapshots(*slot));
             }
-            Duration::from_millis(host.env().config().cluster.manual_failover_timeout)
+            Duration::from_millis(core.env.config().cluster.manual_failover_timeout)
         };
         let outcome = self.finish(&mut sender, limit).await;
         if outcome.is_err() {
@@ -229,7 +199,7 @@ impl<H: ExportHost> Task<H> {
     ///
     /// The slots are granted in the first half of `limit`. The target takes them soon after that or not at all (see
     /// `import`). Otherwise it could take them after the pause, when this node has acknowledged new writes.
-    async fn finish(&self, sender: &mut Sender<'_, H>, limit: Duration) -> Result<(), MigrationError> {
+    async fn finish(&self, sender: &mut Sender<'_>, limit: Duration) -> Result<(), MigrationError> {
         let deadline = Instant::now() + limit;
         let unpaused = || {
             probe::mark(Mark::ExportIsNotClaimed);
@@ -251,25 +221,25 @@ impl<H: ExportHost> Task<H> {
         if self.grant().make(&mut sender.link, deadline).await? { Ok(()) } else { Err(unpaused()) }
     }
 
-    fn grant(&self) -> Grant<'_, H> {
-        Grant { host: &self.host, name: self.name, slots: &self.slots, target: self.target }
+    fn grant(&self) -> Grant<'_> {
+        Grant { core: &self.core, name: self.name, slots: &self.slots, target: self.target }
     }
 
     /// Checks that the export may continue, and records its new state.
     fn enter(&self, state: &'static str) -> Result<(), MigrationError> {
-        self.host.borrow_mut().exporter().enter(self.name, state)
+        self.core.borrow_mut().exporter().enter(self.name, state)
     }
 
     async fn connect(&self) -> Result<Link, MigrationError> {
         let command = {
-            let host = &mut *self.host.borrow_mut();
-            host.migration_mut().exports.check(self.name)?;
-            if host.cluster().find_node(self.target).is_some_and(|node| node.secret.is_some()) {
+            let core = &mut *self.core.borrow_mut();
+            core.migration.exports.check(self.name)?;
+            if core.cluster.find_node(self.target).is_some_and(|node| node.secret.is_some()) {
                 return Err(MigrationError::Failed(ASK_AT_REDIS.into()));
             }
-            establish_command(host.cluster().my_id(), self.name, &self.slots.iter().copied().collect())
+            establish_command(core.cluster.my_id(), self.name, &self.slots.iter().copied().collect())
         };
-        let mut link = log_in_to(&self.host, self.target).await?;
+        let mut link = log_in_to(&self.core, self.target).await?;
         link.send(&command.split(' ').map(str::as_bytes).collect::<Vec<_>>()).await?;
         link.expect_established().await?;
         link.send_word("ACK").await?;
@@ -278,9 +248,9 @@ impl<H: ExportHost> Task<H> {
 
     /// Counts the keys that were copied to a sibling towards `maxmemory` again, when one of the copies is freed.
     async fn await_freeing(&self, duplicated_bytes: u64) {
-        while duplicated_bytes > 0 && !self.host.borrow().data().garbage().is_empty() {
+        while duplicated_bytes > 0 && !self.core.borrow().data.garbage().is_empty() {
             executor::sleep(FREED_POLL).await;
         }
-        self.host.borrow_mut().migration_mut().exports.duplicated_bytes -= duplicated_bytes;
+        self.core.borrow_mut().migration.exports.duplicated_bytes -= duplicated_bytes;
     }
 }

@@ -18,10 +18,10 @@ use resp::Limits;
 use runtime::executor;
 
 use crate::client::input::{Input, Next};
+use crate::core::Core;
 use crate::migration::atomic::abort::fail_import_because;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::link::{APPLYING, Link, connect_to, establish_command, patience, range_words};
-use crate::migration::atomic::request::RequestHost;
 use crate::migration::wire::{self, SEND};
 use crate::process::session::SessionId;
 use crate::tls::channel::Channel;
@@ -33,43 +33,39 @@ const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
 const ACK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Imports `slots`, as the migration `name`.
-pub async fn import_from_redis<H: RequestHost>(
-    host: &RefCell<H>,
+pub async fn import_from_redis(
+    core: &RefCell<Core>,
     slots: &SlotSet,
     source: NodeId,
     name: NodeId,
 ) -> Result<(), MigrationError> {
-    let (me, limit) = (host.borrow().cluster().my_id(), patience(&*host.borrow()));
-    let mut changes = log_in(host, source).await?;
+    let (me, limit) = (core.borrow().cluster.my_id(), patience(&core.borrow()));
+    let mut changes = log_in(core, source).await?;
     let pause = SourcePause::ask(&mut changes).await?;
     changes.expect(&format!("CLUSTER SYNCSLOTS CONF NODE-ID {me}"), "+OK").await?;
     changes
         .expect(&format!("CLUSTER SYNCSLOTS SYNC {name} {}", range_words(slots)), "+RDBCHANNELSYNCSLOTS")
         .await?;
-    let mut snapshot = log_in(host, source).await?;
+    let mut snapshot = log_in(core, source).await?;
     snapshot.expect(&format!("CLUSTER SYNCSLOTS RDBCHANNEL {name}"), "+SLOTSSNAPSHOT").await?;
-    let (session, mut core) = connect_to_core(host, source)?;
-    core.expect(&establish_command(source, name, slots), "+OK").await?;
-    let mut relay = Relay { host, source, name, core };
+    let (session, mut own) = connect_to_core(core, source)?;
+    own.expect(&establish_command(source, name, slots), "+OK").await?;
+    let mut relay = Relay { core, source, name, own };
     let outcome = relay.run(Commands::new(snapshot, limit), Commands::new(changes, limit), pause).await;
     if outcome.is_err() {
-        fail_import_because(&mut *host.borrow_mut(), session, &final_state(outcome).1);
+        fail_import_because(&mut core.borrow_mut(), session, &final_state(outcome).1);
     }
     Ok(())
 }
 
 /// Connects to Redis as a node of its cluster. It may have adopted the least secret since it last announced its own.
-async fn log_in<H: RequestHost>(host: &RefCell<H>, source: NodeId) -> Result<Link, MigrationError> {
-    log_in_on(connect_to(host, source).await?, host, source).await
+async fn log_in(core: &RefCell<Core>, source: NodeId) -> Result<Link, MigrationError> {
+    log_in_on(connect_to(core, source).await?, core, source).await
 }
 
-async fn log_in_on<H: RequestHost>(
-    mut link: Link,
-    host: &RefCell<H>,
-    source: NodeId,
-) -> Result<Link, MigrationError> {
-    let own = host.borrow().cluster().find_node(source).and_then(|node| node.secret.as_deref().copied());
-    let least = host.borrow().cluster().redis_secrets().min().copied();
+async fn log_in_on(mut link: Link, core: &RefCell<Core>, source: NodeId) -> Result<Link, MigrationError> {
+    let own = core.borrow().cluster.find_node(source).and_then(|node| node.secret.as_deref().copied());
+    let least = core.borrow().cluster.redis_secrets().min().copied();
     let mut outcome = Ok(());
     for secret in [own, least].into_iter().flatten() {
         outcome = link.log_in(REDIS_NODE, secret.as_str()).await;
@@ -80,11 +76,11 @@ async fn log_in_on<H: RequestHost>(
     Ok(outcome.map(|()| link)?)
 }
 
-fn connect_to_core(host: &RefCell<impl RequestHost>, source: NodeId) -> io::Result<(SessionId, Link)> {
-    let host = &mut *host.borrow_mut();
-    let (user, now_ms) = (host.access().users().default_user().clone(), host.env().now_ms());
-    let (session, channel) = host.clients_mut().connect_task(&format!("{source}:0"), user, now_ms)?;
-    Ok((session, Link::new(channel, patience(host))))
+fn connect_to_core(core: &RefCell<Core>, source: NodeId) -> io::Result<(SessionId, Link)> {
+    let core = &mut *core.borrow_mut();
+    let (user, now_ms) = (core.access.users().default_user().clone(), core.env.now_ms());
+    let (session, channel) = core.clients.connect_task(&format!("{source}:0"), user, now_ms)?;
+    Ok((session, Link::new(channel, patience(core))))
 }
 
 /// Tells since when the source may have paused its writes.
@@ -159,14 +155,14 @@ impl Commands {
 }
 
 /// Passes the commands of Redis on to this core.
-struct Relay<'a, H> {
-    host: &'a RefCell<H>,
+struct Relay<'a> {
+    core: &'a RefCell<Core>,
     source: NodeId,
     name: NodeId,
-    core: Link,
+    own: Link,
 }
 
-impl<H: RequestHost> Relay<'_, H> {
+impl Relay<'_> {
     /// The changes wait at the source while the snapshot comes.
     async fn run(
         &mut self,
@@ -179,7 +175,7 @@ impl<H: RequestHost> Relay<'_, H> {
             snapshot.receive(snapshot.limit).await?.then_some(()).ok_or_else(silent)?;
         }
         drop(snapshot);
-        self.core.end_snapshot().await?;
+        self.own.end_snapshot().await?;
         let (mut heard, mut next_ack) = (Instant::now(), Instant::now());
         while !self.pass_on(&mut changes, "stream-eof").await? {
             pause.note_stream(changes.offset);
@@ -195,20 +191,20 @@ impl<H: RequestHost> Relay<'_, H> {
             }
         }
         pause.note_stream(changes.offset);
-        self.core.end_changes().await?;
+        self.own.end_changes().await?;
         let has_resumed = executor::with_timeout(pause.length / 4, self.has_source_given_up()).await;
         if has_resumed == Some(true) || !pause.is_young(Instant::now()) {
             return Err(MigrationError::Failed("The source may have resumed its writes".into()));
         }
-        self.core.grant().await?;
-        Ok(self.core.await_target().await?)
+        self.own.grant().await?;
+        Ok(self.own.await_target().await?)
     }
 
     /// Whether the source has cancelled its task or has restarted, which it does not tell after the end of its stream. One
     /// that cannot be reached takes no writes either.
     async fn has_source_given_up(&self) -> bool {
-        let Ok(link) = connect_to(self.host, self.source).await else { return false };
-        let Ok(mut link) = log_in_on(link, self.host, self.source).await else { return true };
+        let Ok(link) = connect_to(self.core, self.source).await else { return false };
+        let Ok(mut link) = log_in_on(link, self.core, self.source).await else { return true };
         let status = link.ask(&format!("CLUSTER MIGRATION STATUS ID {}", self.name)).await;
         !status.is_ok_and(|words| words.iter().any(|word| word == "stream-eof"))
     }
@@ -233,17 +229,17 @@ impl<H: RequestHost> Relay<'_, H> {
                 () if args.is(0, "cluster") && args.is(2, "conf") => {}
                 // The libraries stay if the import fails, as in Redis.
                 () if args.is(0, "function") => {
-                    let (_, mut core) = connect_to_core(self.host, self.source)?;
-                    copy(&mut core);
-                    core.expect_ok().await?;
+                    let (_, mut own) = connect_to_core(self.core, self.source)?;
+                    copy(&mut own);
+                    own.expect_ok().await?;
                 }
-                () => copy(&mut self.core),
+                () => copy(&mut self.own),
             }
             from.offset += from.input.request_len() as u64;
             from.input.advance();
         }
-        self.core.end_commands().await?;
-        self.core.flush().await?;
+        self.own.end_commands().await?;
+        self.own.flush().await?;
         Ok(false)
     }
 }

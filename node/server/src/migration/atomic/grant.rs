@@ -10,8 +10,8 @@ use base::{NodeId, Slot};
 use cluster::{Cluster, MoveNote, Owner};
 use runtime::executor;
 
+use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
-use crate::migration::atomic::export::ExportHost;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::replicas::replicas_reach;
@@ -23,18 +23,17 @@ const OWNER_POLL: Duration = Duration::from_micros(200);
 const LATE_POLL: Duration = Duration::from_millis(10);
 
 /// The slots of an export and their target.
-pub struct Grant<'a, H> {
-    pub(super) host: &'a RefCell<H>,
+pub struct Grant<'a> {
+    pub(super) core: &'a RefCell<Core>,
     pub(super) name: NodeId,
     pub(super) slots: &'a [Slot],
     pub(super) target: NodeId,
 }
 
-impl<H: ExportHost> Grant<'_, H> {
+impl Grant<'_> {
     /// Waits until the replicas are connected, so that the pause need not.
     pub async fn await_replicas(&self) -> Result<(), MigrationError> {
-        let limit =
-            Duration::from_secs(u64::from(self.host.borrow().env().config().replication.repl_timeout));
+        let limit = Duration::from_secs(u64::from(self.core.borrow().env.config().replication.repl_timeout));
         self.replicas_reach(0, Instant::now() + limit).await
     }
 
@@ -47,19 +46,20 @@ impl<H: ExportHost> Grant<'_, H> {
     /// Tells the replicas that the slots stay, so that a successor serves them at once.
     pub fn withdraw(&self) {
         // The stream must not grow during the pause of a failover.
-        if !self.host.borrow().cluster().is_failing_over() {
+        if !self.core.borrow().cluster.is_failing_over() {
             self.send_note(MoveNote::Kept);
         }
     }
 
     fn send_note(&self, note: MoveNote) -> u64 {
-        self.host.borrow_mut().exporter().tell_replicas(note, &self.slots.iter().copied().collect())
+        self.core.borrow_mut().exporter().tell_replicas(note, &self.slots.iter().copied().collect())
     }
 
     async fn replicas_reach(&self, offset: u64, latest: Instant) -> Result<(), MigrationError> {
-        let is_awaited = |host: &H| !host.migration().exports.must_stop(self.name) && Instant::now() < latest;
-        let is_reached = replicas_reach(self.host, offset, is_awaited).await;
-        self.host.borrow_mut().migration_mut().exports.check(self.name)?;
+        let is_awaited =
+            |core: &Core| !core.migration.exports.must_stop(self.name) && Instant::now() < latest;
+        let is_reached = replicas_reach(self.core, offset, is_awaited).await;
+        self.core.borrow_mut().migration.exports.check(self.name)?;
         if is_reached { Ok(()) } else { Err(MigrationError::Failed(REPLICAS_LAG.into())) }
     }
 
@@ -67,19 +67,17 @@ impl<H: ExportHost> Grant<'_, H> {
     /// at the `deadline`.
     pub async fn make(&self, link: &mut Link, deadline: Instant) -> Result<bool, MigrationError> {
         let (shard, mut must_lapse, save) = {
-            let host = &mut *self.host.borrow_mut();
-            let now = host.env().bus_now();
-            let must_lapse = host.cluster_mut().grant_slots(self.slots, self.target, now);
-            host.apply_cluster_effects();
-            (host.cluster().my_shard_id(), must_lapse, host.node().last_save())
+            let core = &mut *self.core.borrow_mut();
+            let now = core.env.bus_now();
+            let must_lapse = core.cluster.grant_slots(self.slots, self.target, now);
+            core.apply_cluster_effects();
+            (core.cluster.my_shard_id(), must_lapse, core.node.last_save())
         };
-        while must_lapse
-            && !self.host.borrow().node().has_saved(save)
-            && !self.host.borrow().node().cannot_save()
+        while must_lapse && !self.core.borrow().node.has_saved(save) && !self.core.borrow().node.cannot_save()
         {
             executor::sleep(OWNER_POLL).await;
         }
-        if self.host.borrow().node().cannot_save() {
+        if self.core.borrow().node.cannot_save() {
             return Err(MigrationError::Failed("Errors writing the cluster config file".into()));
         }
         // From now on the target may take writes, which a read here would miss.
@@ -87,15 +85,15 @@ impl<H: ExportHost> Grant<'_, H> {
         // A write that fails may have arrived all the same, so commands stay paused.
         let patience = deadline.saturating_duration_since(Instant::now());
         let _ = executor::with_deadline(patience, link.grant()).await;
-        let is_sibling = self.host.borrow().mesh().core_of(self.target).is_some();
+        let is_sibling = self.core.borrow().mesh.core_of(self.target).is_some();
         while !self.have_left(shard) {
-            if !must_lapse && self.host.borrow().cluster().is_granted_until_lapse(self.slots[0]) {
+            if !must_lapse && self.core.borrow().cluster.is_granted_until_lapse(self.slots[0]) {
                 must_lapse = true;
                 self.hold_reads(true);
             }
             let is_late = Instant::now() >= deadline;
             let is_over = match () {
-                () if must_lapse => !self.host.borrow().cluster().is_granted(self.slots[0]),
+                () if must_lapse => !self.core.borrow().cluster.is_granted(self.slots[0]),
                 // A sibling announces its claim when that is on disk, however long it takes. If it gives up, it hangs up.
                 () if is_sibling => is_late && link.is_closed().await,
                 () => is_late,
@@ -110,16 +108,16 @@ impl<H: ExportHost> Grant<'_, H> {
     }
 
     fn hold_reads(&self, is_held: bool) {
-        let host = &mut *self.host.borrow_mut();
-        let migrating_keys = &mut host.migration_mut().migrate.migrating_keys;
+        let core = &mut *self.core.borrow_mut();
+        let migrating_keys = &mut core.migration.migrate.migrating_keys;
         self.slots.iter().for_each(|slot| migrating_keys.block_reads(*slot, is_held));
     }
 
     /// Whether the slots have left `shard`: the target's claim has arrived over the bus, or that of a node to which it
     /// has passed them on.
     fn have_left(&self, shard: NodeId) -> bool {
-        let host = self.host.borrow();
-        let cluster: &Cluster = host.cluster();
+        let core = self.core.borrow();
+        let cluster: &Cluster = &core.cluster;
         self.slots.iter().all(|slot| match cluster.owner(*slot) {
             Owner::Node(node) => {
                 cluster.node(node).is_some_and(|node| node.id == self.target || node.shard_id != shard)

@@ -6,38 +6,29 @@
 
 use std::time::Duration;
 
-use base::{NodeId, Slot};
+use base::NodeId;
 use cluster::{Cluster, MoveNote, SlotSet};
 use commands::table::{CommandRef, DENYOOM, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, ExpiredKeys};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::client::HasClients;
 use crate::client::connection::Client;
-use crate::client::pause::Resume;
 use crate::cluster_node::route::KeySlots;
-use crate::cluster_node::{ClusterEvents, HasClusterNode};
-use crate::command::Execute;
-use crate::eviction::HasEviction;
+use crate::core::Core;
 use crate::keyspace::{self, Data};
-use crate::mesh::HasMesh;
 use crate::migration::Migration;
-use crate::migration::atomic::abort::{
-    AbortHost, COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all,
-};
-use crate::migration::atomic::import_file::{ImportFileHost, NOT_LOGGED, begin_storing_import};
+use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
+use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
 use crate::migration::atomic::import_replicas::begin_replicating_import;
 use crate::migration::atomic::imports::{Import, Progress, send_word};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::replication::{HasReplication, Replication};
-use crate::scheduler::tasks::Spawn;
-use crate::scheduler::{BACKGROUND_SLICE, HasScheduler};
-use crate::scripts::{HasScripts, spawn_between_scripts};
-use crate::storage::HasSlotFiles;
+use crate::replication::Replication;
+use crate::scheduler::BACKGROUND_SLICE;
+use crate::scripts::spawn_between_scripts;
 
 const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the source node");
 
@@ -57,34 +48,7 @@ view! {
         replication: &'a mut Replication,
         migration: &'a mut Migration,
     }
-    pub trait HasImporter { fn importer(&mut self); }
-}
-
-/// What it takes to run the commands with which the source sends its keys.
-pub trait ImportHost: AbortHost + HasMesh + HasEviction + HasScheduler + HasClients {
-    /// Runs a command of the source like that of any client, but without asking who serves its slot.
-    fn call_for_import(
-        &mut self,
-        client: &mut Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-    ) -> CommandResult;
-}
-
-/// What it takes to follow the steps of CLUSTER SYNCSLOTS: to store the imported keys, and to claim their slots.
-pub trait SyncSlotsHost:
-    HasImporter
-    + ImportFileHost
-    + HasSlotFiles
-    + HasClusterNode
-    + HasReplication
-    + ClusterEvents
-    + HasScripts
-    + Spawn
-    + Resume
-    + Execute
-{
+    pub fn importer(&mut self);
 }
 
 /// What follows from a word of the source.
@@ -163,37 +127,37 @@ impl Importer<'_> {
 
 /// CLUSTER SYNCSLOTS ESTABLISH: from now on, `client` is the node `source` and sends the keys of `slots`.
 pub fn begin_import(
-    host: &mut (impl HasImporter + keyspace::ChangeKeys),
+    core: &mut Core,
     client: &mut Client,
     name: NodeId,
     source: NodeId,
     slots: SlotSet,
 ) -> CommandResult {
-    host.importer().check(source, &slots)?;
+    core.importer().check(source, &slots)?;
     if client.is_importing() {
         return Err(BUSY);
     }
-    let Importer { cluster, replication, .. } = host.importer();
+    let Importer { cluster, replication, .. } = core.importer();
     if cluster.forget_offers(&slots) {
         replication.send_move_note(cluster, MoveNote::Dropped, &slots);
     }
-    keyspace::delete_slots(host, &slots);
-    host.importer().begin(client.session(), name, source, slots);
+    keyspace::delete_slots(core, &slots);
+    core.importer().begin(client.session(), name, source, slots);
     client.begin_import();
     client.reply_mut().ok();
     Ok(())
 }
 
 /// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH.
-pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: &str) {
-    match host.importer().advance(client.session(), word) {
+pub fn advance_import(core: &mut Core, client: &mut Client, word: &str) {
+    match core.importer().advance(client.session(), word) {
         None => client.shut(),
-        Some(Step::Fail(why)) => fail_import(host, client, why),
-        Some(Step::Claim) => claim_import(host, client),
+        Some(Step::Fail(why)) => fail_import(core, client, why),
+        Some(Step::Claim) => claim_import(core, client),
         Some(Step::Respond(response)) => {
             let sender = client.session();
-            if !begin_replicating_import(host, sender, response)
-                && !begin_storing_import(host, sender, response)
+            if !begin_replicating_import(core, sender, response)
+                && !begin_storing_import(core, sender, response)
             {
                 send_word(client, response);
             }
@@ -202,66 +166,66 @@ pub fn advance_import(host: &mut impl SyncSlotsHost, client: &mut Client, word: 
 }
 
 /// Claims the slots, which the source has granted while its writes are paused.
-fn claim_import(host: &mut impl SyncSlotsHost, client: &mut Client) {
-    fail_hopeless_imports(host);
-    if !host.slot_files().sync_imported_keys() {
-        return fail_import(host, client, NOT_LOGGED);
+fn claim_import(core: &mut Core, client: &mut Client) {
+    fail_hopeless_imports(core);
+    if !core.slot_files().sync_imported_keys() {
+        return fail_import(core, client, NOT_LOGGED);
     }
-    let Importer { data, migration, .. } = host.importer();
+    let Importer { data, migration, .. } = core.importer();
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
     client.end_import();
     migration.imports.hide_keys(data);
-    let from_sibling = host.mesh().core_of(import.source).is_some();
-    host.slot_files().store_imported_slots(from_sibling);
-    let Importer { env, cluster, replication, .. } = host.importer();
+    let from_sibling = core.mesh.core_of(import.source).is_some();
+    core.slot_files().store_imported_slots(from_sibling);
+    let Importer { env, cluster, replication, .. } = core.importer();
     replication.end_offer(&import.slots);
     cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
-    host.cluster_changed();
-    hold_until_saved(host, import.slots);
+    core.cluster_changed();
+    hold_until_saved(core, import.slots);
     notice!("Slot migration {} completed: this node serves the slots now.", import.name);
-    let Importer { env, migration, .. } = host.importer();
+    let Importer { env, migration, .. } = core.importer();
     migration.log.end(env, import.name, "success", "");
 }
 
 /// Holds all replies, and the writes to `slots`, until their claim is on disk. After a crash before that, the source has
 /// the slots again, and a transaction with another core would lack its share here.
-fn hold_until_saved(host: &mut impl SyncSlotsHost, slots: SlotSet) {
-    host.node_mut().hold_replies_until_saved();
-    slots.iter().for_each(|slot| host.importer().migration.migrate.migrating_keys.block_writes(slot));
-    spawn_between_scripts(host, move |host| async move {
-        while host.borrow().node().has_unsaved_claim() {
+fn hold_until_saved(core: &mut Core, slots: SlotSet) {
+    core.node.hold_replies_until_saved();
+    slots.iter().for_each(|slot| core.importer().migration.migrate.migrating_keys.block_writes(slot));
+    spawn_between_scripts(core, move |core| async move {
+        while core.borrow().node.has_unsaved_claim() {
             executor::sleep(SAVED_POLL).await;
         }
-        let host = &mut *host.borrow_mut();
-        slots.iter().for_each(|slot| host.importer().migration.migrate.migrating_keys.allow_writes(slot));
-        host.resume_paused();
-        host.serve_blocked();
+        let core = &mut *core.borrow_mut();
+        slots.iter().for_each(|slot| core.importer().migration.migrate.migrating_keys.allow_writes(slot));
+        core.resume_paused();
+        core.serve_blocked();
     });
 }
 
 /// Runs a command of the source other than SYNCSLOTS.
 pub fn run_import(
-    host: &mut impl ImportHost,
+    core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     keys: KeySlots,
     args: &Args<'_>,
 ) {
-    let Some(import) = host.migration().imports.of(client.session()) else { return client.shut() };
+    let Some(import) = core.migration.imports.of(client.session()) else { return client.shut() };
     // The keys of a sibling are in this process already.
-    let needs_memory = command.has(DENYOOM) && host.mesh().core_of(import.source).is_none();
-    if needs_memory && host.eviction().is_out_of_memory() {
-        return fail_import(host, client, "Ran out of memory (OOM) during slot import");
+    let needs_memory = command.has(DENYOOM) && core.mesh.core_of(import.source).is_none();
+    if needs_memory && core.eviction.is_out_of_memory() {
+        return fail_import(core, client, "Ran out of memory (OOM) during slot import");
     }
     let mark = client.reply().mark();
     let outcome = match (keys, command.run) {
         // As on a replica, only the source decides that a key has expired: it may have extended its life.
         (KeySlots::In(slot), Run::Data(_)) if import.slots.contains(slot) => {
-            keyspace::with_expired_keys(host, ExpiredKeys::Keep, |host| {
-                host.call_for_import(client, command, args, Some(slot))
+            keyspace::with_expired_keys(core, ExpiredKeys::Keep, |core| {
+                core.call_for_import(client, command, args, Some(slot))
             })
         }
-        (_, Run::Server(ServerCommand::Select)) => host.call_for_import(client, command, args, None),
+        (_, Run::Server(ServerCommand::Select)) => core.call_for_import(client, command, args, None),
         // Clients cannot see these slots yet, so transactions need not be atomic.
         (KeySlots::None, Run::Server(ServerCommand::Multi | ServerCommand::Exec | ServerCommand::Ping)) => {
             Ok(())
@@ -271,10 +235,10 @@ pub fn run_import(
     client.reply_mut().truncate(mark);
     if let Err(error) = outcome {
         warning!("The command {} of a slot migration failed: {error}", command.full_name());
-        fail_import(host, client, COMMAND_FAILED);
+        fail_import(core, client, COMMAND_FAILED);
     }
-    if host.scheduler().iteration_ns() >= BACKGROUND_SLICE.as_nanos() as u64 {
-        host.clients_mut().yield_client(client);
-        host.scheduler_mut().serve_clients_first();
+    if core.scheduler.iteration_ns() >= BACKGROUND_SLICE.as_nanos() as u64 {
+        core.clients.yield_client(client);
+        core.scheduler.serve_clients_first();
     }
 }

@@ -6,8 +6,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
-use crate::migration::atomic::import::SyncSlotsHost;
 use crate::migration::atomic::import_file::{begin_storing_import, fail_unsaved_import, tell_source};
 use crate::migration::replicas::replicas_reach;
 use crate::process::session::SessionId;
@@ -15,29 +15,25 @@ use crate::scripts::spawn_between_scripts;
 
 /// Has `response` sent to `sender` when the replicas and the files have the keys that it has sent. False if there are no
 /// replicas to wait for.
-pub fn begin_replicating_import<H: SyncSlotsHost>(
-    host: &mut H,
-    sender: SessionId,
-    response: &'static str,
-) -> bool {
+pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'static str) -> bool {
     if response == "ACK" {
         return false;
     }
-    let Some(offset) = host.importer().ask_replicas(sender) else { return false };
+    let Some(offset) = core.importer().ask_replicas(sender) else { return false };
     let deadline =
-        Instant::now() + Duration::from_secs(u64::from(host.env().config().replication.repl_timeout));
-    spawn_between_scripts(host, move |host| async move {
+        Instant::now() + Duration::from_secs(u64::from(core.env.config().replication.repl_timeout));
+    spawn_between_scripts(core, move |core| async move {
         let is_awaited =
-            |host: &H| host.migration().imports.of(sender).is_some() && Instant::now() < deadline;
-        let is_replicated = replicas_reach(&host, offset, is_awaited).await;
-        let host = &mut *host.borrow_mut();
-        let now_ms = host.env().now_ms();
-        let Some(import) = host.migration_mut().imports.of_mut(sender).filter(|_| is_replicated) else {
-            return fail_unsaved_import(host, sender, REPLICAS_LAG);
+            |core: &Core| core.migration.imports.of(sender).is_some() && Instant::now() < deadline;
+        let is_replicated = replicas_reach(&core, offset, is_awaited).await;
+        let core = &mut *core.borrow_mut();
+        let now_ms = core.env.now_ms();
+        let Some(import) = core.migration.imports.of_mut(sender).filter(|_| is_replicated) else {
+            return fail_unsaved_import(core, sender, REPLICAS_LAG);
         };
         import.progress.begin_wait(now_ms);
-        if !begin_storing_import(host, sender, response) {
-            tell_source(host, sender, response);
+        if !begin_storing_import(core, sender, response) {
+            tell_source(core, sender, response);
         }
     });
     true

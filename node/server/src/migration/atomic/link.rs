@@ -10,12 +10,10 @@ use cluster::SlotSet;
 use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
 
-use crate::cluster_node::HasCluster;
+use crate::core::Core;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::wire::{self, ReplyReader, SEND};
-use crate::process::env::HasEnv;
 use crate::process::settings;
-use crate::tls::HasTls;
 use crate::tls::channel::Channel;
 
 /// Minimum interval between keepalives.
@@ -250,17 +248,14 @@ pub fn range_words(slots: &SlotSet) -> String {
 }
 
 /// The longest wait for a single read or write of a migration.
-pub fn patience(host: &impl HasEnv) -> Duration {
-    Duration::from_secs(u64::from(host.env().config().replication.repl_timeout))
+pub fn patience(core: &Core) -> Duration {
+    Duration::from_secs(u64::from(core.env.config().replication.repl_timeout))
 }
 
 /// Like [`connect_to`], and logs in with the credentials that a replica uses for its master.
-pub async fn log_in_to(
-    host: &RefCell<impl HasEnv + HasCluster + HasTls>,
-    node: NodeId,
-) -> Result<Link, MigrationError> {
-    let mut link = connect_to(host, node).await?;
-    let config = host.borrow().env().config().clone();
+pub async fn log_in_to(core: &RefCell<Core>, node: NodeId) -> Result<Link, MigrationError> {
+    let mut link = connect_to(core, node).await?;
+    let config = core.borrow().env.config().clone();
     if !config.replication.masterauth.is_empty() {
         link.log_in(&config.replication.masteruser, &config.replication.masterauth).await?;
     }
@@ -268,19 +263,16 @@ pub async fn log_in_to(
 }
 
 /// Connects to another node, with the endpoint and the TLS settings that a replica uses for its master.
-pub async fn connect_to(
-    host: &RefCell<impl HasEnv + HasCluster + HasTls>,
-    node: NodeId,
-) -> Result<Link, MigrationError> {
+pub async fn connect_to(core: &RefCell<Core>, node: NodeId) -> Result<Link, MigrationError> {
     let (ip, port, tls, config) = {
-        let host = host.borrow();
+        let core = core.borrow();
         let gone = || MigrationError::Failed("Target node is not known any more".into());
-        let node = host.cluster().find_node(node).ok_or_else(gone)?;
-        let tls = host.tls().to_master();
+        let node = core.cluster.find_node(node).ok_or_else(gone)?;
+        let tls = core.tls.to_master();
         // As for replication: what clients are told may be of no use between nodes.
-        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, host.env().config().clone())
+        (node.address.ip.clone(), node.main_port(tls.is_some()), tls, core.env.config().clone())
     };
     let (address, source) = (executor::resolve(&ip, port).await?, settings::source_address(&config));
-    let limit = patience(&*host.borrow());
+    let limit = patience(&core.borrow());
     Ok(Link::new(Channel::connect(address, source, limit, tls).await?, limit))
 }

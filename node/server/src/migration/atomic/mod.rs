@@ -44,15 +44,14 @@ use cluster::Cluster;
 use commands::Error;
 
 pub use self::abort::{
-    AbortHost, cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports,
+    cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports,
     fail_slot_migrations,
 };
-pub use self::export::{ExportHost, begin_export};
+pub use self::export::begin_export;
 pub use self::exports::Exports;
-pub use self::import::{ImportHost, SyncSlotsHost, advance_import, begin_import, run_import};
-pub use self::import_file::ImportFileHost;
+pub use self::import::{advance_import, begin_import, run_import};
 pub use self::imports::Imports;
-pub use self::request::{RequestHost, request_import};
+pub use self::request::request_import;
 pub use self::to_redis::{ONLY_FIRST_DATABASE, RedisRequest};
 
 pub const NOT_A_MASTER: Error = Error::new("ERR Slot migration can only be used on primary nodes.");

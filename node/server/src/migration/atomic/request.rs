@@ -8,18 +8,13 @@ use base::{NodeId, Random};
 use cluster::{Cluster, SlotSet};
 use runtime::executor;
 
-use crate::client::HasClients;
-use crate::client::permissions::HasAccess;
-use crate::cluster_node::HasCluster;
+use crate::core::Core;
 use crate::migration::Migration;
-use crate::migration::atomic::abort::AbortHost;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::from_redis::import_from_redis;
 use crate::migration::atomic::link::{log_in_to, range_words};
 use crate::migration::log::{Direction, MigrationJob, REQUESTED, random_name};
-use crate::process::env::{Env, HasEnv};
-use crate::scheduler::tasks::Spawn;
-use crate::tls::HasTls;
+use crate::process::env::Env;
 
 /// Time between two checks of whether the source has begun.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -32,25 +27,19 @@ view! {
         cluster: &'a Cluster,
         migration: &'a mut Migration,
     }
-    pub trait HasSlotRequester { fn slot_requester(&mut self); }
-}
-
-/// What it takes to send a command to the source in a task.
-pub trait RequestHost:
-    HasSlotRequester + HasEnv + HasCluster + HasTls + HasClients + HasAccess + AbortHost + Spawn
-{
+    pub fn slot_requester(&mut self);
 }
 
 /// Asks `source` for `slots`. Returns the name of the migration on this node.
-pub fn request_import(host: &mut impl RequestHost, slots: SlotSet, source: NodeId) -> NodeId {
-    let SlotRequester { env, random, cluster, migration } = host.slot_requester();
+pub fn request_import(core: &mut Core, slots: SlotSet, source: NodeId) -> NodeId {
+    let SlotRequester { env, random, cluster, migration } = core.slot_requester();
     let name = random_name(random);
     let job = MigrationJob::new(name, Direction::Import, &slots, source, cluster.my_id());
     migration.log.begin(env, job, REQUESTED);
-    host.spawn(move |host| async move {
-        let (state, why) = final_state(request(&host, &slots, source, name).await);
-        let mut host = host.borrow_mut();
-        let SlotRequester { env, migration, .. } = host.slot_requester();
+    core.spawn(move |core| async move {
+        let (state, why) = final_state(request(&core, &slots, source, name).await);
+        let mut core = core.borrow_mut();
+        let SlotRequester { env, migration, .. } = core.slot_requester();
         if migration.log.requested(source, &slots) == Some(name) {
             migration.log.end(env, name, state, &why);
         }
@@ -59,27 +48,27 @@ pub fn request_import(host: &mut impl RequestHost, slots: SlotSet, source: NodeI
 }
 
 /// Ends when the import has begun, or when the slots are here: a sibling hands them over without an import.
-async fn request<H: RequestHost>(
-    host: &RefCell<H>,
+async fn request(
+    core: &RefCell<Core>,
     slots: &SlotSet,
     source: NodeId,
     name: NodeId,
 ) -> Result<(), MigrationError> {
-    if host.borrow().cluster().find_node(source).is_some_and(|node| node.secret.is_some()) {
-        return import_from_redis(host, slots, source, name).await;
+    if core.borrow().cluster.find_node(source).is_some_and(|node| node.secret.is_some()) {
+        return import_from_redis(core, slots, source, name).await;
     }
     let command = format!(
         "CLUSTER MIGRATESLOTS SLOTSRANGE {} NODE {}",
         range_words(slots),
-        host.borrow().cluster().my_id()
+        core.borrow().cluster.my_id()
     );
-    log_in_to(host, source).await?.expect(&command, "+OK").await?;
-    let (start, limit_s) = (Instant::now(), host.borrow().env().config().replication.repl_timeout);
-    let waits = |host: &H| {
-        host.migration().log.requested(source, slots) == Some(name)
-            && !slots.iter().all(|slot| host.cluster().serves(slot))
+    log_in_to(core, source).await?.expect(&command, "+OK").await?;
+    let (start, limit_s) = (Instant::now(), core.borrow().env.config().replication.repl_timeout);
+    let waits = |core: &Core| {
+        core.migration.log.requested(source, slots) == Some(name)
+            && !slots.iter().all(|slot| core.cluster.serves(slot))
     };
-    while waits(&host.borrow()) {
+    while waits(&core.borrow()) {
         if start.elapsed().as_secs() >= u64::from(limit_s) {
             return Err(MigrationError::Failed("The source has not begun; see its log".to_owned()));
         }

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use runtime::{clock, executor};
 use store::DbIndex;
 
+use crate::core::Core;
 use crate::eviction;
-use crate::migration::atomic::export::ExportHost;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
@@ -25,19 +25,19 @@ const TABLE_BYTES_PER_KEY: usize = 16;
 const ROUNDS_MAX: usize = 20;
 
 /// The connection of an export, and what it takes to feed it.
-pub struct Sender<'a, H> {
+pub struct Sender<'a> {
     pub link: Link,
-    host: &'a RefCell<H>,
+    core: &'a RefCell<Core>,
     name: NodeId,
     to_sibling: bool,
     /// When the present time slice began.
     slice: Instant,
 }
 
-impl<'a, H: ExportHost> Sender<'a, H> {
-    pub fn new(host: &'a RefCell<H>, name: NodeId, target: NodeId, link: Link) -> Sender<'a, H> {
-        let to_sibling = host.borrow().mesh().core_of(target).is_some();
-        Sender { link, host, name, to_sibling, slice: Instant::now() }
+impl<'a> Sender<'a> {
+    pub fn new(core: &'a RefCell<Core>, name: NodeId, target: NodeId, link: Link) -> Sender<'a> {
+        let to_sibling = core.borrow().mesh.core_of(target).is_some();
+        Sender { link, core, name, to_sibling, slice: Instant::now() }
     }
 
     /// Sends every key of `slots` at least once. For a sibling, it adds their memory to `duplicated_bytes`.
@@ -46,9 +46,9 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         slots: &[Slot],
         duplicated_bytes: &mut u64,
     ) -> Result<(), MigrationError> {
-        let databases = self.host.borrow().data().keys().in_use();
+        let databases = self.core.borrow().data.keys().in_use();
         for (db, slot) in databases.into_iter().flat_map(|db| slots.iter().map(move |slot| (db, *slot))) {
-            let mut next = (self.host.borrow().data().keys().total_in_slot(slot) > 0).then_some(0);
+            let mut next = (self.core.borrow().data.keys().total_in_slot(slot) > 0).then_some(0);
             while let Some(from) = next {
                 let mut keys = Vec::new();
                 next = self.walk(db, slot, from, &mut keys, duplicated_bytes);
@@ -72,17 +72,17 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     /// Makes the target's copy that of one moment. Its keys were sent one by one, so it may have half of a transaction.
     /// Writes are held while the changed keys are encoded, but they do not wait for the network or the target.
     async fn complete_copy(&mut self, slots: &[Slot]) -> Result<(), MigrationError> {
-        let (host, dirty) = (self.host, self.with_outbox(|outbox, _| outbox.take_dirty())?);
+        let (core, dirty) = (self.core, self.with_outbox(|outbox, _| outbox.take_dirty())?);
         if !dirty.is_empty() {
             probe::mark(Mark::ExportCompletesCopy);
-            slots.iter().for_each(|slot| {
-                host.borrow_mut().migration_mut().migrate.migrating_keys.block_writes(*slot)
-            });
+            slots
+                .iter()
+                .for_each(|slot| core.borrow_mut().migration.migrate.migrating_keys.block_writes(*slot));
             let encoded = self.encode_again(dirty).await;
-            let host = &mut *host.borrow_mut();
-            slots.iter().for_each(|slot| host.migration_mut().migrate.migrating_keys.allow_writes(*slot));
-            host.resume_paused();
-            host.serve_blocked();
+            let core = &mut *core.borrow_mut();
+            slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.allow_writes(*slot));
+            core.resume_paused();
+            core.serve_blocked();
             encoded?;
         }
         self.send_ready().await
@@ -117,7 +117,7 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     pub async fn send_rest(&mut self) -> Result<(), MigrationError> {
         for (db, key) in self.send_changes().await?.into_iter().filter(|_| self.to_sibling) {
             // It may have been evicted during the pause, which the replicas of the process were not told.
-            self.host.borrow_mut().propagate_to_process(Some(db), &[b"DEL", &key]);
+            self.core.borrow_mut().propagate_to_process(Some(db), &[b"DEL", &key]);
         }
         Ok(())
     }
@@ -144,16 +144,16 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         keys: &mut Vec<Bytes>,
         duplicated: &mut u64,
     ) -> Option<u64> {
-        let (host, mut bytes) = (&mut *self.host.borrow_mut(), 0);
-        let next = host.data().keys().of(db)?.walk_slot(slot, from, &mut |entry| {
+        let (core, mut bytes) = (&mut *self.core.borrow_mut(), 0);
+        let next = core.data.keys().of(db)?.walk_slot(slot, from, &mut |entry| {
             keys.push(Bytes::copy_from_slice(entry.key()));
             if self.to_sibling {
                 bytes += (entry.memory_usage() + TABLE_BYTES_PER_KEY) as u64;
             }
         });
         *duplicated += bytes;
-        host.migration_mut().exports.duplicated_bytes += bytes;
-        eviction::publish_memory(host);
+        core.migration.exports.duplicated_bytes += bytes;
+        eviction::publish_memory(core);
         next
     }
 
@@ -184,8 +184,8 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         }
         let (encoded, follows) =
             self.with_outbox(|outbox, keys| (outbox.encode(encoding, keys), outbox.follows_any()))?;
-        if follows && !self.host.borrow().data().is_recording() {
-            self.host.borrow_mut().update_recording();
+        if follows && !self.core.borrow().data.is_recording() {
+            self.core.borrow_mut().update_recording();
         }
         Ok(encoded)
     }
@@ -194,16 +194,16 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     async fn encode_rest(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
         probe::mark(Mark::ExportHoldsKey);
         let (slot, held) = (encoding.slot, [encoding.key.1.clone()]);
-        self.host.borrow_mut().migration_mut().migrate.migrating_keys.add(slot, &held);
+        self.core.borrow_mut().migration.migrate.migrating_keys.add(slot, &held);
         let mut encoded = Ok(Encoded::Part);
         while matches!(encoded, Ok(Encoded::Part)) {
             executor::yield_now().await;
             encoded = self.encode(encoding);
         }
-        let host = &mut *self.host.borrow_mut();
-        host.migration_mut().migrate.migrating_keys.remove(slot, &held);
-        host.resume_paused();
-        host.serve_blocked();
+        let core = &mut *self.core.borrow_mut();
+        core.migration.migrate.migrating_keys.remove(slot, &held);
+        core.resume_paused();
+        core.serve_blocked();
         encoded
     }
 
@@ -212,13 +212,9 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     async fn send_ready(&mut self) -> Result<(), MigrationError> {
         let mut has_more = true;
         while has_more {
-            let (host, name, queue) = (self.host, self.name, self.link.queue());
-            has_more = host
-                .borrow_mut()
-                .migration_mut()
-                .exports
-                .outbox(name)?
-                .take_ready(probe::limit(SEND, 256), queue);
+            let (core, name, queue) = (self.core, self.name, self.link.queue());
+            has_more =
+                core.borrow_mut().migration.exports.outbox(name)?.take_ready(probe::limit(SEND, 256), queue);
             if has_more {
                 self.link.flush().await?;
             } else {
@@ -233,7 +229,7 @@ impl<'a, H: ExportHost> Sender<'a, H> {
     }
 
     async fn end_slice(&mut self) {
-        self.host.borrow_mut().scheduler_mut().serve_clients_first();
+        self.core.borrow_mut().scheduler.serve_clients_first();
         executor::yield_now().await;
         self.slice = Instant::now();
     }
@@ -243,6 +239,6 @@ impl<'a, H: ExportHost> Sender<'a, H> {
         &self,
         work: impl FnOnce(&mut Outbox, &store::Databases) -> T,
     ) -> Result<T, MigrationError> {
-        self.host.borrow_mut().exporter().with_outbox(self.name, work)
+        self.core.borrow_mut().exporter().with_outbox(self.name, work)
     }
 }

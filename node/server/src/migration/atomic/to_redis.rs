@@ -23,7 +23,7 @@ use base::NodeId;
 use runtime::executor;
 
 use crate::client::task_channels::PromisedChannel;
-use crate::migration::atomic::export::ExportHost;
+use crate::core::Core;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::{Link, patience};
 
@@ -45,15 +45,15 @@ pub struct RedisRequest {
 
 impl RedisRequest {
     /// Answers on both connections, and queues the functions.
-    pub(super) async fn accept(self, host: &RefCell<impl ExportHost>) -> Result<Link, MigrationError> {
-        let limit = patience(&*host.borrow());
+    pub(super) async fn accept(self, core: &RefCell<Core>) -> Result<Link, MigrationError> {
+        let limit = patience(&core.borrow());
         let mut changes = executor::with_deadline(limit, self.changes.take()).await?;
         changes.write_all(b"+RDBCHANNELSYNCSLOTS\r\n").await?;
         let deadline = Instant::now() + limit;
         let snapshot = loop {
-            host.borrow_mut().migration_mut().exports.check(self.name)?;
+            core.borrow_mut().migration.exports.check(self.name)?;
             if let Some(promise) =
-                host.borrow_mut().migration_mut().exports.snapshot_channel(self.name).and_then(Option::take)
+                core.borrow_mut().migration.exports.snapshot_channel(self.name).and_then(Option::take)
             {
                 break promise;
             }
@@ -65,7 +65,7 @@ impl RedisRequest {
         let mut link = Link::to_redis(executor::with_deadline(limit, snapshot.take()).await?, changes, limit);
         link.queue().extend_from_slice(b"+SLOTSSNAPSHOT\r\n");
         let functions =
-            rdb::functions::dump(host.borrow().scripting().library_codes().map(|code| &code[..]), false);
+            rdb::functions::dump(core.borrow().scripting.library_codes().map(|code| &code[..]), false);
         link.send(&[b"FUNCTION", b"RESTORE", &functions, b"REPLACE"]).await?;
         link.flush().await?;
         Ok(link)

@@ -16,13 +16,13 @@ use cluster::Cluster;
 use config::SlotBalance;
 use runtime::log::{notice, warning};
 
+use crate::core::Core;
 use crate::mesh::Mesh;
-use crate::mesh::gates::RunPieces;
 use crate::mesh::message::Message;
 use crate::migration::Migration;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
-use crate::migration::handover::{HandoverHost, move_slots};
+use crate::migration::handover::move_slots;
 use crate::process::env::Env;
 use crate::storage::Saves;
 use crate::telemetry::Telemetry;
@@ -43,23 +43,23 @@ view! {
         saves: &'a Saves,
         migration: &'a mut Migration,
     }
-    pub trait HasBalancer { fn balancer(&mut self); }
+    pub fn balancer(&mut self);
 }
 
 /// Measures the load, and moves slots if necessary. Called once a second.
-pub fn balance_slots(host: &mut (impl HasBalancer + HandoverHost + RunPieces)) {
-    let may_move = !host.shutdown_forbids_moves();
-    let Some(Move { to, slots, reason, .. }) = host.balancer().next_move(may_move) else { return };
+pub fn balance_slots(core: &mut Core) {
+    let may_move = !core.shutdown_forbids_moves();
+    let Some(Move { to, slots, reason, .. }) = core.balancer().next_move(may_move) else { return };
     probe::mark(Mark::BalanceMovesSlots);
-    host.close_gate();
-    let (count, id) = (slots.len(), host.mesh().node_ids()[to]);
-    match move_slots(host, slots.into_iter().collect(), id) {
+    core.close_gate();
+    let (count, id) = (slots.len(), core.mesh.node_ids()[to]);
+    match move_slots(core, slots.into_iter().collect(), id) {
         Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),
         Err(e) => {
             warning!(
                 "slot-balance: failed to move {count} slots to core {to} ({id}): {e}. Reason for the move: {reason}"
             );
-            host.migration_mut().balance.cool_down(COOLDOWN_FAILED);
+            core.migration.balance.cool_down(COOLDOWN_FAILED);
         }
     }
 }

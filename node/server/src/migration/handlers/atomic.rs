@@ -11,12 +11,11 @@ use cluster::{Cluster, Owner, SlotSet};
 use commands::{CommandResult, Error, error};
 use resp::parse_integer;
 
-use crate::client::HasClients;
 use crate::client::call::Call;
-use crate::migration::HasMigration;
-use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, SyncSlotsHost, advance_import, begin_import};
+use crate::core::Core;
+use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, advance_import, begin_import};
 use crate::migration::handlers::redis;
-use crate::migration::handover::{HandoverHost, move_slots};
+use crate::migration::handover::move_slots;
 use crate::migration::log::Direction;
 use crate::replication::{Wait, WaitKind};
 
@@ -39,20 +38,20 @@ const NOT_THE_SOURCE: Error = Error::new("ERR Slots are no longer owned by sourc
 const NONE_ONGOING: Error = Error::new("ERR No migrations ongoing");
 
 /// CLUSTER MIGRATESLOTS SLOTSRANGE first last [first last ...] NODE id [SLOTSRANGE ... NODE id ...]
-pub fn migrate_slots(host: &mut impl HandoverHost, call: &mut Call<'_>) -> CommandResult {
-    check_source(host.cluster())?;
+pub fn migrate_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    check_source(&core.cluster)?;
     let (mut groups, mut all, mut at) = (Vec::new(), SlotSet::default(), 2);
     while at < call.args.len() {
         let slots = read_ranges(call, &mut at)?;
-        let target = read_target(host.cluster(), call, &mut at)?;
-        check_move(host, &slots, target)?;
+        let target = read_target(&core.cluster, call, &mut at)?;
+        check_move(core, &slots, target)?;
         if !slots.iter().all(|slot| all.insert(slot)) {
             return Err(OVERLAP);
         }
         groups.push((slots, target));
     }
     for (slots, target) in groups {
-        move_slots(host, slots, target)?;
+        move_slots(core, slots, target)?;
     }
     call.client.reply_mut().ok();
     Ok(())
@@ -67,14 +66,14 @@ pub(super) fn check_source(cluster: &Cluster) -> CommandResult {
 }
 
 /// Fails if `slots` cannot move to `target`.
-pub(super) fn check_move(host: &impl HandoverHost, slots: &SlotSet, target: NodeId) -> CommandResult {
-    if slots.iter().any(|slot| host.cluster().owner(slot) != Owner::Me) {
+pub(super) fn check_move(core: &Core, slots: &SlotSet, target: NodeId) -> CommandResult {
+    if slots.iter().any(|slot| core.cluster.owner(slot) != Owner::Me) {
         return Err(NOT_SERVED);
     }
-    if host.cluster().find_node(target).is_none_or(|node| !node.is_master()) {
+    if core.cluster.find_node(target).is_none_or(|node| !node.is_master()) {
         return Err(NOT_TO_A_MASTER);
     }
-    match slots.iter().find(|slot| host.migration().is_exporting(*slot)) {
+    match slots.iter().find(|slot| core.migration.is_exporting(*slot)) {
         Some(slot) => Err(Error::text(format!("ERR I am already migrating slot {slot}."))),
         None => Ok(()),
     }
@@ -127,8 +126,8 @@ fn read_target(cluster: &Cluster, call: &Call<'_>, at: &mut usize) -> Result<Nod
 }
 
 /// CLUSTER GETSLOTMIGRATIONS
-pub fn get_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>) -> CommandResult {
-    let jobs = host.migration().log.iter();
+pub fn get_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let jobs = core.migration.log.iter();
     let reply = call.client.reply_mut();
     reply.array(jobs.len());
     for job in jobs {
@@ -163,8 +162,8 @@ pub fn get_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>) ->
 }
 
 /// CLUSTER CANCELSLOTMIGRATIONS. A direct handover between cores cannot be cancelled: it completes within one command.
-pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>) -> CommandResult {
-    if !host.migration_mut().cancel_exports() {
+pub fn cancel_slot_migrations(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if !core.migration.cancel_exports() {
         return Err(NONE_ONGOING);
     }
     call.client.reply_mut().ok();
@@ -174,30 +173,27 @@ pub fn cancel_slot_migrations(host: &mut impl HasMigration, call: &mut Call<'_>)
 /// CLUSTER SYNCSLOTS: the protocol between source and target. `ESTABLISH SOURCE id NAME name SLOTSRANGE first last ...`
 /// starts a migration, `CAPA ...` announces capabilities, the other words advance the migration. `SENDS id slot`
 /// and `REPLICATED ms` belong to MIGRATE instead, and CONF, SYNC and RDBCHANNEL come from Redis.
-pub fn sync_slots(
-    host: &mut (impl SyncSlotsHost + HandoverHost + HasClients),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub fn sync_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // Its login must not outlast the secrets.
     if call.client.user().name() == cluster::REDIS_NODE.as_bytes()
-        && host.cluster().redis_secrets().next().is_none()
+        && core.cluster.redis_secrets().next().is_none()
     {
         return Err(Error::new("NOPERM No Redis node is admitted to this cluster"));
     }
     let word = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
     match word.as_str() {
-        "establish" => establish(host, call),
-        "conf" if call.args.len() == 5 && call.args.is(3, "node-id") => redis::note_node(host, call),
-        "sync" if call.args.len() >= 6 && call.args.len().is_multiple_of(2) => redis::sync(host, call),
-        "rdbchannel" if call.args.len() == 4 => redis::take_snapshot_channel(host, call),
-        "sends" if call.args.len() == 5 => begin_batch(host, call),
-        "replicated" if call.args.len() == 4 => await_replicas(host, call),
+        "establish" => establish(core, call),
+        "conf" if call.args.len() == 5 && call.args.is(3, "node-id") => redis::note_node(core, call),
+        "sync" if call.args.len() >= 6 && call.args.len().is_multiple_of(2) => redis::sync(core, call),
+        "rdbchannel" if call.args.len() == 4 => redis::take_snapshot_channel(core, call),
+        "sends" if call.args.len() == 5 => begin_batch(core, call),
+        "replicated" if call.args.len() == 4 => await_replicas(core, call),
         "capa" => {
             call.client.reply_mut().ok();
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" if call.client.is_importing() => {
-            advance_import(host, call.client, &word);
+            advance_import(core, call.client, &word);
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" | "request-pause" | "request-failover" => {
@@ -211,20 +207,20 @@ pub fn sync_slots(
 }
 
 /// Notes which node is about to send keys with MIGRATE, or closes its connection if the slot is no longer its own.
-fn begin_batch(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+fn begin_batch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let sender = NodeId::from_bytes(call.args[3]).map_err(|_| error::SYNTAX)?;
     let slot = read_slot(call.args[4])?;
-    if !host.cluster().takes_keys_from(sender, slot) {
+    if !core.cluster.takes_keys_from(sender, slot) {
         call.client.close_after_reply();
         return Err(NOT_THE_SOURCE);
     }
-    host.migration_mut().migrate.senders.begin(call.client.session(), sender, slot);
+    core.migration.migrate.senders.begin(call.client.session(), sender, slot);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// Replies when the replicas and the append-only file have the keys that MIGRATE has sent, or with NOREPLICAS after a timeout.
-fn await_replicas(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+fn await_replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let timeout_ms = u64::try_from(call.args.integer(3)?).map_err(|_| error::SYNTAX)?;
     if !call.may_block {
         return Err(error::SYNTAX);
@@ -232,20 +228,20 @@ fn await_replicas(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> Command
     let wait = Wait {
         session: call.client.session(),
         reply_seq: None,
-        offset: host.replication().offset(),
+        offset: core.replication.offset(),
         process_offset: None,
         replicas: 0,
-        deadline_ms: Some(host.env().now_ms().saturating_add(timeout_ms)),
+        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
         kind: WaitKind::MovedKeys,
     };
-    host.migration_mut().migrate.senders.end(call.client.session());
-    host.aof_mut().hurry();
-    host.replication_mut().begin_wait(wait);
+    core.migration.migrate.senders.end(call.client.session());
+    core.aof.hurry();
+    core.replication.begin_wait(wait);
     call.client.block();
     Ok(())
 }
 
-fn establish(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResult {
+fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (mut source, mut name, mut slots, mut at) = (None, None, None, 3);
     while at < call.args.len() {
         if call.args.is(at, "slotsrange") {
@@ -261,7 +257,7 @@ fn establish(host: &mut impl SyncSlotsHost, call: &mut Call<'_>) -> CommandResul
         at += 2;
     }
     let (Some(source), Some(name), Some(slots)) = (source, name, slots) else { return Err(error::SYNTAX) };
-    begin_import(host, call.client, name, source, slots)
+    begin_import(core, call.client, name, source, slots)
 }
 
 fn read_slot(word: &[u8]) -> Result<Slot, Error> {

@@ -8,4 +8,4 @@ mod slot_keys;
 pub use self::atomic::{cancel_slot_migrations, get_slot_migrations, migrate_slots, sync_slots};
 pub use self::migrate::migrate;
 pub use self::redis::migration;
-pub use self::slot_keys::{DeleteSlots, clusterscan, flushslot, trimslots};
+pub use self::slot_keys::{clusterscan, flushslot, trimslots};

@@ -8,16 +8,15 @@ use cluster::Owner;
 use commands::{CommandResult, Error, error};
 use resp::Reply;
 
-use crate::client::HasClients;
 use crate::client::call::Call;
 use crate::cluster_node::handlers::NOT_ON_INGRESS;
-use crate::mesh::HasMesh;
+use crate::core::Core;
 use crate::migration::atomic::{
-    ONLY_FIRST_DATABASE, RedisRequest, RequestHost, begin_export, cancel_migration, request_import,
+    ONLY_FIRST_DATABASE, RedisRequest, begin_export, cancel_migration, request_import,
 };
 use crate::migration::handlers::atomic::{check_move, check_source};
 use crate::migration::handlers::slot_keys;
-use crate::migration::handover::{HandoverHost, check_may_copy};
+use crate::migration::handover::check_may_copy;
 use crate::migration::log::{Direction, MigrationJob, REQUESTED};
 
 const UNKNOWN: Error = Error::new("ERR unknown argument");
@@ -27,27 +26,27 @@ const UNKNOWN_NODE: Error = Error::new("ERR The target is not known as a Redis n
 const INVALID_TASK: Error = Error::new("ERR Invalid task id");
 
 /// CLUSTER MIGRATION IMPORT first last [first last ...] | CANCEL ID id | CANCEL ALL | STATUS ID id | STATUS ALL
-pub fn migration(host: &mut (impl RequestHost + HasMesh), call: &mut Call<'_>) -> CommandResult {
-    if call.client.is_ingress() && host.mesh().cores() > 1 {
+pub fn migration(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    if call.client.is_ingress() && core.mesh.cores() > 1 {
         return Err(NOT_ON_INGRESS);
     }
     let args = call.args;
     if args.is(2, "import") {
-        return import(host, call);
+        return import(core, call);
     }
     let id = match args.len() {
         4 if args.is(3, "all") => None,
         5 if args.is(3, "id") => Some(args[4]),
         _ => return Err(UNKNOWN),
     };
-    let jobs = host.migration().log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
+    let jobs = core.migration.log.iter().filter(|job| id.is_none_or(|id| id == job.name.as_bytes()));
     if args.is(2, "status") {
         let jobs: Vec<&MigrationJob> = jobs.collect();
         call.client.reply_mut().array(jobs.len());
         jobs.into_iter().for_each(|job| write_status(job, call.client.reply_mut()));
     } else if args.is(2, "cancel") {
         let names: Vec<NodeId> = jobs.filter(|job| !job.has_ended()).map(|job| job.name).collect();
-        let count = names.into_iter().filter(|name| cancel_migration(host, *name)).count();
+        let count = names.into_iter().filter(|name| cancel_migration(core, *name)).count();
         call.client.reply_mut().integer(count as i64);
     } else {
         return Err(UNKNOWN);
@@ -55,11 +54,11 @@ pub fn migration(host: &mut (impl RequestHost + HasMesh), call: &mut Call<'_>) -
     Ok(())
 }
 
-fn import(host: &mut impl RequestHost, call: &mut Call<'_>) -> CommandResult {
+fn import(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.args.len().is_multiple_of(2) {
         return Err(error::wrong_arity("cluster|migration"));
     }
-    let (slots, cluster) = (slot_keys::ranges(call, 3)?, host.cluster());
+    let (slots, cluster) = (slot_keys::ranges(call, 3)?, &core.cluster);
     if !cluster.myself().is_master() {
         return Err(Error::new("ERR slot migration not allowed on replica."));
     }
@@ -73,12 +72,12 @@ fn import(host: &mut impl RequestHost, call: &mut Call<'_>) -> CommandResult {
         Owner::None => None,
     };
     let source = source.ok_or_else(|| Error::text(format!("ERR slot has no owner: {first}")))?;
-    let mut moving = host.migration().log.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
+    let mut moving = core.migration.log.iter().filter(|job| !job.has_ended()).flat_map(|job| &job.ranges);
     if let Some((a, b)) = moving.find(|(a, b)| slots.iter().any(|slot| (*a..=*b).contains(&slot))) {
         return Err(Error::text(format!("ERR overlapping import exists for slot range: {a}-{b}")));
     }
     drop(moving);
-    let name = request_import(host, slots, source);
+    let name = request_import(core, slots, source);
     call.client.reply_mut().bulk(name.as_bytes());
     Ok(())
 }
@@ -119,8 +118,8 @@ fn write_status(job: &MigrationJob, reply: &mut Reply) {
 }
 
 /// CLUSTER SYNCSLOTS CONF NODE-ID id: the connection is named after its node.
-pub(super) fn note_node(host: &impl HandoverHost, call: &mut Call<'_>) -> CommandResult {
-    let node = NodeId::from_bytes(call.args[4]).ok().and_then(|id| host.cluster().find_node(id));
+pub(super) fn note_node(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let node = NodeId::from_bytes(call.args[4]).ok().and_then(|id| core.cluster.find_node(id));
     node.filter(|node| node.secret.is_some()).ok_or(UNKNOWN_NODE)?;
     call.client.set_name(call.args.to_bytes(4));
     call.client.reply_mut().ok();
@@ -128,42 +127,39 @@ pub(super) fn note_node(host: &impl HandoverHost, call: &mut Call<'_>) -> Comman
 }
 
 /// CLUSTER SYNCSLOTS SYNC name first last [first last ...]. The export replies.
-pub(super) fn sync(host: &mut (impl HandoverHost + HasClients), call: &mut Call<'_>) -> CommandResult {
+pub(super) fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, slots) = (task_of(call)?, slot_keys::ranges(call, 4)?);
     let target = NodeId::from_bytes(call.client.name()).map_err(|_| UNKNOWN_NODE)?;
-    host.cluster().find_node(target).filter(|node| node.secret.is_some()).ok_or(UNKNOWN_NODE)?;
-    check_source(host.cluster())?;
-    check_move(host, &slots, target)?;
-    check_may_copy(host)?;
-    let keys = host.data().keys();
+    core.cluster.find_node(target).filter(|node| node.secret.is_some()).ok_or(UNKNOWN_NODE)?;
+    check_source(&core.cluster)?;
+    check_move(core, &slots, target)?;
+    check_may_copy(core)?;
+    let keys = core.data.keys();
     if slots.iter().any(|slot| keys.total_in_slot(slot) > keys.of(0).map_or(0, |first| first.slot_len(slot)))
     {
         return Err(Error::text(format!("ERR {ONLY_FIRST_DATABASE}")));
     }
-    if host.migration().exports.slots(name).is_some() {
+    if core.migration.exports.slots(name).is_some() {
         return Err(INVALID_TASK);
     }
-    let changes = host.clients_mut().promise_to_task(call.client);
-    begin_export(host, slots, target, Some(RedisRequest { name, changes }));
+    let changes = core.clients.promise_to_task(call.client);
+    begin_export(core, slots, target, Some(RedisRequest { name, changes }));
     Ok(())
 }
 
 /// CLUSTER SYNCSLOTS RDBCHANNEL name. The export replies.
-pub(super) fn take_snapshot_channel(
-    host: &mut (impl HandoverHost + HasClients),
-    call: &mut Call<'_>,
-) -> CommandResult {
+pub(super) fn take_snapshot_channel(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let name = task_of(call)?;
-    if !host
-        .migration()
+    if !core
+        .migration
         .log
         .iter()
         .any(|job| job.name == name && job.direction == Direction::Export && job.state == REQUESTED)
     {
         return Err(INVALID_TASK);
     }
-    let promise = host.clients_mut().promise_to_task(call.client);
-    if let Some(place) = host.migration_mut().exports.snapshot_channel(name) {
+    let promise = core.clients.promise_to_task(call.client);
+    if let Some(place) = core.migration.exports.snapshot_channel(name) {
         *place = Some(promise);
     }
     Ok(())

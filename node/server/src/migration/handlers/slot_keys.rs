@@ -3,25 +3,19 @@
 use cluster::{Cluster, Owner, SlotSet};
 use commands::{ClusterScan, CommandResult, Error, error};
 
-use crate::blocking::HasBlocked;
 use crate::client::call::Call;
 use crate::cluster_node::handlers::slot_argument;
-use crate::cluster_node::{HasCluster, route};
-use crate::keyspace::{self, ChangeKeys, HasData};
-use crate::migration::HasMigration;
-use crate::process::env::HasEnv;
-use crate::storage::HasLoadState;
-
-/// What it takes to delete the keys of slots that no migration is working on.
-pub trait DeleteSlots: ChangeKeys + HasBlocked + HasCluster + HasMigration {}
+use crate::cluster_node::route;
+use crate::core::Core;
+use crate::keyspace;
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
-pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut Call<'_>) -> CommandResult {
+pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let scan = ClusterScan::parse(call.args)?;
     let readonly = call.client.is_readonly();
     let serves =
         |cluster: &Cluster, slot| cluster.serves(slot) || readonly && cluster.is_mine_or_my_masters(slot);
-    let cluster = host.cluster();
+    let cluster = &core.cluster;
     if scan.slot.is_some() && !cluster.is_ok() && !cluster.config().allow_reads_when_down {
         return Err(route::DOWN);
     }
@@ -29,11 +23,11 @@ pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut C
         let Owner::Node(node) = cluster.owner(slot) else { return Err(route::NOT_SERVED) };
         return Err(route::moved(cluster, slot, node, call.client.transport()));
     }
-    keyspace::in_database(host, call.client.db(), |host| {
+    keyspace::in_database(core, call.client.db(), |core| {
         scan.run(
-            host.data().keys(),
-            |slot| serves(host.cluster(), slot),
-            host.env().now_ms(),
+            core.data.keys(),
+            |slot| serves(&core.cluster, slot),
+            core.env.now_ms(),
             call.client.reply_mut(),
         )
     });
@@ -41,16 +35,16 @@ pub fn clusterscan(host: &mut (impl HasEnv + HasCluster + HasData), call: &mut C
 }
 
 /// CLUSTER FLUSHSLOT slot [ASYNC | SYNC]. Memory is freed in the background either way.
-pub fn flushslot(host: &mut impl DeleteSlots, call: &mut Call<'_>) -> CommandResult {
+pub fn flushslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, slot) = (call.args, slot_argument(call, 2)?);
     if args.len() > 4 || args.len() == 4 && !args.is(3, "async") && !args.is(3, "sync") {
         return Err(error::SYNTAX);
     }
-    delete(host, call, &[slot].into_iter().collect())
+    delete(core, call, &[slot].into_iter().collect())
 }
 
 /// TRIMSLOTS RANGES count first last [first last ...]: Redis 8.4 sends it to its replicas after slots have left.
-pub fn trimslots(host: &mut (impl DeleteSlots + HasLoadState), call: &mut Call<'_>) -> CommandResult {
+pub fn trimslots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.args.is(1, "ranges") {
         return Err(Error::new("ERR missing ranges argument"));
     }
@@ -58,10 +52,10 @@ pub fn trimslots(host: &mut (impl DeleteSlots + HasLoadState), call: &mut Call<'
         return Err(Error::new("ERR invalid number of ranges"));
     }
     let slots = ranges(call, 3)?;
-    let is_repeated = call.client.is_master() || host.loading().is_loading();
-    match slots.iter().find(|slot| !is_repeated && host.cluster().serves(*slot)) {
+    let is_repeated = call.client.is_master() || core.loading.is_loading();
+    match slots.iter().find(|slot| !is_repeated && core.cluster.serves(*slot)) {
         Some(slot) => Err(Error::text(format!("ERR the slot {slot} is served by this node"))),
-        None => delete(host, call, &slots),
+        None => delete(core, call, &slots),
     }
 }
 
@@ -80,20 +74,20 @@ pub fn ranges(call: &Call<'_>, from: usize) -> Result<SlotSet, Error> {
     Ok(slots)
 }
 
-fn delete(host: &mut impl DeleteSlots, call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
-    let migration = host.migration();
+fn delete(core: &mut Core, call: &mut Call<'_>, slots: &SlotSet) -> CommandResult {
+    let migration = &core.migration;
     // The other node would keep the keys that it has got, or lack those that it has sent.
     let moves = |slot: &_| {
         migration.is_importing(*slot)
             || migration.is_exporting(*slot)
             || migration.holds_writes_in(*slot)
-            || !host.data().is_replaying() && host.cluster().is_move_interrupted(*slot)
+            || !core.data.is_replaying() && core.cluster.is_move_interrupted(*slot)
     };
     if let Some(slot) = slots.iter().find(moves) {
         return Err(route::slot_migrating(slot));
     }
-    keyspace::delete_slots(host, slots);
-    host.blocked_mut().all_written();
+    keyspace::delete_slots(core, slots);
+    core.blocked.all_written();
     call.client.reply_mut().ok();
     Ok(())
 }

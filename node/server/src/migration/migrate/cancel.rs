@@ -9,7 +9,7 @@ use resp::Reply;
 use runtime::executor;
 
 use crate::client::call::Call;
-use crate::migration::migrate::MigrateHost;
+use crate::core::Core;
 use crate::migration::replicas::replicas_reach;
 
 const NO_ANSWER: Error =
@@ -23,30 +23,30 @@ const POLL: Duration = Duration::from_millis(1);
 
 /// Replies to STABLE when the other node has answered and the replicas know the result. A slot that is whole is then served
 /// again, and the other node keeps its keys if the client's next step takes the slot from it.
-pub fn await_other_holder(host: &mut impl MigrateHost, call: &mut Call<'_>, slot: Slot) {
-    let (context, mut reply) = (host.exec_context(call.client), Reply::new(call.client.proto()));
+pub fn await_other_holder(core: &mut Core, call: &mut Call<'_>, slot: Slot) {
+    let (context, mut reply) = (core.exec_context(call.client), Reply::new(call.client.proto()));
     let deadline = Instant::now() + PATIENCE;
     call.client.block();
-    host.spawn(move |host| async move {
-        while host.borrow().cluster().awaits_other_holder(slot) && Instant::now() < deadline {
+    core.spawn(move |core| async move {
+        while core.borrow().cluster.awaits_other_holder(slot) && Instant::now() < deadline {
             executor::sleep(POLL).await;
         }
-        if host.borrow().cluster().has_replicas() {
-            let offset = host.borrow_mut().replication_mut().ask_for_offset();
-            replicas_reach(&host, offset, |_| Instant::now() < deadline).await;
+        if core.borrow().cluster.has_replicas() {
+            let offset = core.borrow_mut().replication.ask_for_offset();
+            replicas_reach(&core, offset, |_| Instant::now() < deadline).await;
         }
-        let host = &mut *host.borrow_mut();
-        match host.cluster().awaits_other_holder(slot) {
-            true => host.telemetry_mut().reply_error(&mut reply, &NO_ANSWER),
+        let core = &mut *core.borrow_mut();
+        match core.cluster.awaits_other_holder(slot) {
+            true => core.telemetry.reply_error(&mut reply, &NO_ANSWER),
             false => reply.ok(),
         }
-        host.send_blocked_reply(context, &reply, true);
+        core.send_blocked_reply(context, &reply, true);
     });
 }
 
 /// Tells the node `to` whether this one has keys of `slot`. Those that its replicas may still have count too.
-pub fn report_keys(host: &mut impl MigrateHost, to: NodeId, slot: Slot) {
-    let has_keys = host.data().keys().total_in_slot(slot) > 0 || host.migration().holds_writes_in(slot);
-    let now = host.env().bus_now();
-    host.cluster_mut().report_keys(to, slot, has_keys, now);
+pub fn report_keys(core: &mut Core, to: NodeId, slot: Slot) {
+    let has_keys = core.data.keys().total_in_slot(slot) > 0 || core.migration.holds_writes_in(slot);
+    let now = core.env.bus_now();
+    core.cluster.report_keys(to, slot, has_keys, now);
 }

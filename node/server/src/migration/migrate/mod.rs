@@ -33,28 +33,19 @@ use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
 pub use self::cancel::{await_other_holder, report_keys};
-pub use self::reshard_tools::{HasStepDetector, note_listed_keys};
+pub use self::reshard_tools::note_listed_keys;
 pub use self::senders::close_replaced_senders;
-pub use self::transfer::TransferHost;
-use crate::blocking::Unblock;
 use crate::client::exec_context::ExecContext;
-use crate::client::pause::Resume;
 use crate::cluster_node::route::{migrates_to_sibling, moves_key_of_sibling};
-use crate::cluster_node::{ClusterEvents, HasCluster};
-use crate::command::Execute;
-use crate::keyspace::{self, ChangeKeys};
+use crate::core::Core;
+use crate::keyspace;
 use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::senders::Senders;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
-use crate::propagation::HasPropagation;
-use crate::replication::HasReplication;
-use crate::scheduler::tasks::Spawn;
-use crate::scripts::{HasScripts, spawn_between_scripts};
-use crate::storage::HasAof;
-use crate::telemetry::HasTelemetry;
+use crate::scripts::spawn_between_scripts;
 
 /// The state of MIGRATE on a core.
 #[derive(Default)]
@@ -66,24 +57,6 @@ pub struct Migrate {
     pub(super) idle_connections: IdleConnections,
     /// The nodes that are sending keys to this one.
     pub(super) senders: Senders,
-}
-
-/// What it takes to send keys in a task, to delete them afterwards, and to resume whoever has waited for that.
-pub trait MigrateHost:
-    TransferHost
-    + HasAof
-    + HasCluster
-    + ClusterEvents
-    + HasPropagation
-    + HasReplication
-    + HasTelemetry
-    + HasScripts
-    + Spawn
-    + ChangeKeys
-    + Unblock
-    + Resume
-    + Execute
-{
 }
 
 /// A running MIGRATE.
@@ -104,7 +77,7 @@ struct Job {
 /// Starts sending the keys of `args`, all of which exist, together with the `extra` keys. The client of `context` gets
 /// its reply at the end.
 pub fn begin_migrate(
-    host: &mut impl MigrateHost,
+    core: &mut Core,
     mut args: MigrateArgs,
     extra: Vec<Bytes>,
     context: ExecContext,
@@ -112,24 +85,24 @@ pub fn begin_migrate(
 ) {
     let named = args.keys.len();
     args.keys.extend(extra);
-    host.migration_mut().migrate.migrating_keys.add(args.slot, &args.keys);
-    let awaits_replicas = !args.copy && has_target_with_replicas(host.cluster(), &args);
+    core.migration.migrate.migrating_keys.add(args.slot, &args.keys);
+    let awaits_replicas = !args.copy && has_target_with_replicas(&core.cluster, &args);
     // `redis-cli --cluster fix` also has nodes send the keys of a slot that is no longer theirs.
-    let is_source = host.cluster().serves(args.slot) && host.cluster().migrating_to(args.slot).is_some();
-    let sender = (awaits_replicas && is_source).then(|| host.cluster().my_id());
-    if !args.copy && host.cluster().importing_from(args.slot).is_some() {
+    let is_source = core.cluster.serves(args.slot) && core.cluster.migrating_to(args.slot).is_some();
+    let sender = (awaits_replicas && is_source).then(|| core.cluster.my_id());
+    if !args.copy && core.cluster.importing_from(args.slot).is_some() {
         // A client that follows an old ASK must not create them here again.
-        host.cluster_mut().note_interrupted_move(args.slot);
+        core.cluster.note_interrupted_move(args.slot);
     }
     let job = Job { args, named, context, proto, awaits_replicas, sender, is_source };
-    spawn_between_scripts(host, move |host| async move {
-        let outcome = transfer(&host, &job).await;
-        let has_replicas = host.borrow().cluster().has_replicas();
-        delete_arrived(&mut *host.borrow_mut(), &job, &outcome);
+    spawn_between_scripts(core, move |core| async move {
+        let outcome = transfer(&core, &job).await;
+        let has_replicas = core.borrow().cluster.has_replicas();
+        delete_arrived(&mut core.borrow_mut(), &job, &outcome);
         if has_replicas && !job.args.copy && !outcome.arrived.is_empty() {
-            await_deletion(&host, &job).await;
+            await_deletion(&core, &job).await;
         }
-        end_migrate(&mut *host.borrow_mut(), &job, outcome);
+        end_migrate(&mut core.borrow_mut(), &job, outcome);
     });
 }
 
@@ -147,68 +120,66 @@ fn has_target_with_replicas(cluster: &Cluster, args: &MigrateArgs) -> bool {
 }
 
 /// Holds the keys until the replicas have deleted them too. A successor that still had one would serve its old value.
-async fn await_deletion(host: &RefCell<impl MigrateHost>, job: &Job) {
+async fn await_deletion(core: &RefCell<Core>, job: &Job) {
     let offset = {
-        let host = &mut *host.borrow_mut();
-        host.migration_mut().migrate.migrating_keys.add(job.args.slot, &job.args.keys);
-        host.replication_mut().ask_for_offset()
+        let core = &mut *core.borrow_mut();
+        core.migration.migrate.migrating_keys.add(job.args.slot, &job.args.keys);
+        core.replication.ask_for_offset()
     };
     let deadline = Instant::now() + job.args.timeout;
-    replicas_reach(host, offset, |_| Instant::now() < deadline).await;
-    host.borrow_mut().migration_mut().migrate.migrating_keys.remove(job.args.slot, &job.args.keys);
+    replicas_reach(core, offset, |_| Instant::now() < deadline).await;
+    core.borrow_mut().migration.migrate.migrating_keys.remove(job.args.slot, &job.args.keys);
 }
 
 /// Deletes the keys that have arrived.
-fn delete_arrived(host: &mut impl MigrateHost, job: &Job, outcome: &Outcome) {
+fn delete_arrived(core: &mut Core, job: &Job, outcome: &Outcome) {
     let MigrateArgs { slot, keys, copy, .. } = &job.args;
     if !copy && !outcome.arrived.is_empty() {
         // If the target is a sibling, a power failure must not keep the deletion without the copy.
-        host.aof_mut().order_after_siblings();
+        core.aof.order_after_siblings();
     }
     if outcome.has_left_copies {
-        host.cluster_mut().note_interrupted_move(*slot);
+        core.cluster.note_interrupted_move(*slot);
     }
-    host.migration_mut().migrate.migrating_keys.remove(*slot, keys);
+    core.migration.migrate.migrating_keys.remove(*slot, keys);
     // If this node has become a replica, its master must delete the keys.
-    if !copy && host.cluster().myself().is_master() {
-        let stays_in_process = migrates_to_sibling(host.cluster(), *slot);
-        if host.propagation().journal().is_on() && misleads_followers(host, job, &outcome.arrived) {
-            host.propagation_mut().journal_mut().break_history();
+    if !copy && core.cluster.myself().is_master() {
+        let stays_in_process = migrates_to_sibling(&core.cluster, *slot);
+        if core.propagation.journal().is_on() && misleads_followers(core, job, &outcome.arrived) {
+            core.propagation.journal_mut().break_history();
         }
-        host.propagation_mut().mute_journal(stays_in_process);
-        keyspace::in_database(host, job.context.db, |host| {
-            keyspace::delete_migrated(host, job.context.session, *slot, &outcome.arrived)
+        core.propagation.mute_journal(stays_in_process);
+        keyspace::in_database(core, job.context.db, |core| {
+            keyspace::delete_migrated(core, job.context.session, *slot, &outcome.arrived)
         });
-        host.propagation_mut().mute_journal(false);
+        core.propagation.mute_journal(false);
     }
 }
 
 /// Whether the stream of the process, which leaves out moves between its cores, cannot describe this one: the `keys` return
 /// to a sibling, change their database, or have expired on the way.
-fn misleads_followers(host: &impl MigrateHost, job: &Job, keys: &[Bytes]) -> bool {
+fn misleads_followers(core: &Core, job: &Job, keys: &[Bytes]) -> bool {
     let (slot, db, now_ms) = (job.args.slot, job.context.db, runtime::clock::unix_ms());
     let has_expired =
-        |key: &Bytes| host.data().keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
-    moves_key_of_sibling(host.cluster(), true, slot)
-        || migrates_to_sibling(host.cluster(), slot)
+        |key: &Bytes| core.data.keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
+    moves_key_of_sibling(&core.cluster, true, slot)
+        || migrates_to_sibling(&core.cluster, slot)
             && (job.args.db != i64::from(db) || keys.iter().any(has_expired))
 }
 
 /// Replies to the client and resumes held commands.
-fn end_migrate(host: &mut impl MigrateHost, job: &Job, outcome: Outcome) {
+fn end_migrate(core: &mut Core, job: &Job, outcome: Outcome) {
     let slot = job.args.slot;
-    if let Some(to) =
-        host.cluster().collector_of(slot).filter(|_| host.data().keys().total_in_slot(slot) == 0)
-    {
-        report_keys(host, to, slot);
-        host.apply_cluster_effects();
+    if let Some(to) = core.cluster.collector_of(slot).filter(|_| core.data.keys().total_in_slot(slot) == 0) {
+        report_keys(core, to, slot);
+        core.apply_cluster_effects();
     }
     let mut reply = Reply::new(job.proto);
     match outcome.error {
-        Some(error) => host.telemetry_mut().reply_error(&mut reply, &error),
+        Some(error) => core.telemetry.reply_error(&mut reply, &error),
         None => reply.ok(),
     }
-    host.send_blocked_reply(job.context, &reply, true);
-    host.resume_paused();
-    host.serve_blocked();
+    core.send_blocked_reply(job.context, &reply, true);
+    core.resume_paused();
+    core.serve_blocked();
 }

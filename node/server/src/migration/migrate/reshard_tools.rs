@@ -13,6 +13,7 @@ use base::Slot;
 use bytes::Bytes;
 use cluster::Cluster;
 
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::migration::Migration;
 use crate::migration::migrate::args::MigrateArgs;
@@ -53,12 +54,12 @@ view! {
         data: &'a Data,
         migration: &'a mut Migration,
     }
-    pub trait HasStepDetector { fn step_detector(&mut self); }
+    pub fn step_detector(&mut self);
 }
 
 /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
-pub fn note_listed_keys(host: &mut impl HasStepDetector, session: SessionId, slot: Slot, count: usize) {
-    let StepDetector { cluster, data, migration, .. } = host.step_detector();
+pub fn note_listed_keys(core: &mut Core, session: SessionId, slot: Slot, count: usize) {
+    let StepDetector { cluster, data, migration, .. } = core.step_detector();
     migration.migrate.expected_migrate = None;
     if count < STEP_MIN || cluster.migrating_to(slot).is_none() {
         return;

@@ -7,9 +7,7 @@ use std::collections::BTreeMap;
 
 use base::{NodeId, Slot};
 
-use crate::client::HasClients;
-use crate::cluster_node::HasCluster;
-use crate::migration::HasMigration;
+use crate::core::Core;
 use crate::process::session::SessionId;
 
 /// The batches that have begun, with their senders and slots.
@@ -27,13 +25,13 @@ impl Senders {
 }
 
 /// Called after each change of the cluster state.
-pub fn close_replaced_senders(host: &mut (impl HasMigration + HasCluster + HasClients)) {
-    for (session, (sender, slot)) in std::mem::take(&mut host.migration_mut().migrate.senders.0) {
-        let is_open = host.clients_mut().of_mut(session).is_some();
-        if is_open && host.cluster().takes_keys_from(sender, slot) {
-            host.migration_mut().migrate.senders.begin(session, sender, slot);
+pub fn close_replaced_senders(core: &mut Core) {
+    for (session, (sender, slot)) in std::mem::take(&mut core.migration.migrate.senders.0) {
+        let is_open = core.clients.of_mut(session).is_some();
+        if is_open && core.cluster.takes_keys_from(sender, slot) {
+            core.migration.migrate.senders.begin(session, sender, slot);
         } else if is_open {
-            host.clients_mut().close(session.index);
+            core.clients.close(session.index);
         }
     }
 }

@@ -14,18 +14,12 @@ use rdb::format::Family;
 use resp::{IntegerText, ParsedReply};
 use runtime::executor;
 
-use crate::keyspace::HasData;
-use crate::migration::HasMigration;
+use crate::core::Core;
 use crate::migration::migrate::Job;
 use crate::migration::migrate::idle_connections::Connection;
 use crate::migration::wire::{Dumped, ReplyReader, SEND, command_buffers, dump_slice, write};
-use crate::process::env::HasEnv;
 use crate::process::settings;
-use crate::tls::HasTls;
 use crate::tls::channel::Channel;
-
-/// What it takes to read keys and to send them over a connection that is kept for the next MIGRATE.
-pub trait TransferHost: HasEnv + HasTls + HasData + HasMigration {}
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";
@@ -53,24 +47,24 @@ struct Attempt {
 }
 
 /// Sends the keys of `job`, and finds out which of them have arrived.
-pub(super) async fn transfer(host: &RefCell<impl TransferHost>, job: &Job) -> Outcome {
+pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
     let mut may_retry = true;
     loop {
-        let Ok(mut target) = connect(host, job).await else {
+        let Ok(mut target) = connect(core, job).await else {
             let error = Some(io_error("connecting to the client"));
             return Outcome { arrived: Vec::new(), error, has_left_copies: !may_retry };
         };
         let mut attempt = Attempt::default();
-        if let Err(broken) = attempt.make(host, job, &mut target).await {
+        if let Err(broken) = attempt.make(core, job, &mut target).await {
             attempt.io_failure = Some(broken);
         }
         let Attempt { arrived, error_reply: refused, has_left_copies, io_failure: broken } = attempt;
         let has_left_copies = has_left_copies || broken.is_some() || !may_retry && refused.is_some();
         if broken.is_none() {
             target.db = refused.is_none().then_some(job.args.db);
-            let mut host = host.borrow_mut();
-            let now_ms = host.env().now_ms();
-            host.migration_mut().migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
+            let mut core = core.borrow_mut();
+            let now_ms = core.env.now_ms();
+            core.migration.migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
         }
         let error = match (refused, broken) {
             (Some(text), _) => Some(Error::text(format!("ERR Target instance replied with error: {text}"))),
@@ -88,27 +82,25 @@ pub(super) async fn transfer(host: &RefCell<impl TransferHost>, job: &Job) -> Ou
 }
 
 /// An idle connection to the target, or a new one.
-async fn connect(host: &RefCell<impl TransferHost>, job: &Job) -> io::Result<Connection> {
+async fn connect(core: &RefCell<Core>, job: &Job) -> io::Result<Connection> {
     let args = &job.args;
-    if let Some(target) =
-        host.borrow_mut().migration_mut().migrate.idle_connections.take(&args.host, args.port)
-    {
+    if let Some(target) = core.borrow_mut().migration.migrate.idle_connections.take(&args.host, args.port) {
         return Ok(target);
     }
     let address = executor::resolve(&args.host, args.port).await?;
     let (source, tls) = {
-        let host = host.borrow();
-        (settings::source_address(host.env().config()), host.tls().to_nodes())
+        let core = core.borrow();
+        (settings::source_address(core.env.config()), core.tls.to_nodes())
     };
     let stream = Channel::connect(address, source, args.timeout, tls).await?;
-    Ok(Connection { stream, db: None, family: host.borrow().data().settings().family })
+    Ok(Connection { stream, db: None, family: core.borrow().data.settings().family })
 }
 
 impl Attempt {
     /// Sends everything and reads the replies. An error says whether it happened while `reading` or `writing`.
     async fn make(
         &mut self,
-        host: &RefCell<impl HasData>,
+        core: &RefCell<Core>,
         job: &Job,
         target: &mut Connection,
     ) -> Result<(), (&'static str, io::Error)> {
@@ -138,7 +130,7 @@ impl Attempt {
         let mut keys: Vec<_> =
             job.args.keys.iter().enumerate().map(|(i, key)| (key.clone(), i < job.named)).collect();
         for may_repeat in [true, false] {
-            let sent = self.send(host, job, target, keys).await.map_err(|e| ("writing", e))?;
+            let sent = self.send(core, job, target, keys).await.map_err(|e| ("writing", e))?;
             let replies = self.read_replies(job, &mut target.stream, sent, may_repeat);
             keys = replies.await.map_err(|e| ("reading", e))?;
             if keys.is_empty() {
@@ -153,7 +145,7 @@ impl Attempt {
     /// it.
     async fn send(
         &self,
-        host: &RefCell<impl HasData>,
+        core: &RefCell<Core>,
         job: &Job,
         Connection { stream, family, .. }: &mut Connection,
         keys: Vec<(Bytes, bool)>,
@@ -164,7 +156,7 @@ impl Attempt {
             resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
         }
         for (key, named) in &keys {
-            let Some((expire_ms, payload)) = dump(host, job, key, *family).await else { continue };
+            let Some((expire_ms, payload)) = dump(core, job, key, *family).await else { continue };
             // A copy that arrives late must not outlive the key, whose place it would take.
             let since_ms = if job.is_source { 0 } else { runtime::clock::unix_ms() };
             let ttl =
@@ -235,15 +227,10 @@ impl Attempt {
 }
 
 /// The expiry time of a key in ms, and its payload; `None` if the key does not exist any more.
-async fn dump(
-    host: &RefCell<impl HasData>,
-    job: &Job,
-    key: &[u8],
-    family: Family,
-) -> Option<(Option<u64>, Payload)> {
+async fn dump(core: &RefCell<Core>, job: &Job, key: &[u8], family: Family) -> Option<(Option<u64>, Payload)> {
     let mut begun = None;
     loop {
-        match dump_slice(host.borrow().data(), job.context.db, job.args.slot, key, family, &mut begun) {
+        match dump_slice(&core.borrow().data, job.context.db, job.args.slot, key, family, &mut begun) {
             Dumped::Gone => return None,
             Dumped::Part => {}
             Dumped::Whole(expire_ms, payload) => return Some((expire_ms, payload)),

@@ -15,11 +15,12 @@ use store::DbIndex;
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::push::Pusher;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
-use crate::pubsub::interests::{SiblingInterests, Subscribe, update_interests};
-use crate::pubsub::monitor::{HasMonitors, Monitors, line, sender};
+use crate::pubsub::interests::{SiblingInterests, update_interests};
+use crate::pubsub::monitor::{Monitors, line, sender};
 use crate::telemetry::Telemetry;
 
 view! {
@@ -32,61 +33,51 @@ view! {
         interests: &'a SiblingInterests,
         monitors: &'a Monitors,
     }
-    pub trait HasMonitorFeed { fn monitor_feed(&mut self); }
+    pub fn monitor_feed(&mut self);
 }
 
-/// What it takes to show commands to the monitors.
-pub trait FeedMonitors: HasMonitors + HasMonitorFeed {}
-
-impl<H: HasMonitors + HasMonitorFeed> FeedMonitors for H {}
-
-/// Shows a client's command to the monitors. `core` is the one that runs it.
+/// Shows a client's command to the monitors. `core_index` is the one that runs it.
 #[inline]
 pub fn notify_monitors(
-    host: &mut impl FeedMonitors,
+    core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
-    core: u16,
+    core_index: u16,
 ) {
-    if host.monitors().are_fed() && is_shown(command) {
-        host.monitor_feed().feed(client.db(), &sender(client), command, args, core);
+    if core.monitors.are_fed() && is_shown(command) {
+        core.monitor_feed().feed(client.db(), &sender(client), command, args, core_index);
     }
 }
 
 /// Like [`notify_monitors`], for a command that runs a script. It must be shown before the commands that the script
 /// calls.
 pub fn notify_monitors_of_script(
-    host: &mut impl FeedMonitors,
+    core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
-    core: u16,
+    core_index: u16,
 ) {
-    if host.monitors().are_fed() {
-        host.monitor_feed().feed(client.db(), &sender(client), command, args, core);
+    if core.monitors.are_fed() {
+        core.monitor_feed().feed(client.db(), &sender(client), command, args, core_index);
     }
 }
 
 /// Shows a command that a script has called.
-pub fn notify_monitors_of_call(
-    host: &mut impl FeedMonitors,
-    db: DbIndex,
-    command: CommandRef,
-    args: &Args<'_>,
-) {
-    if host.monitors().are_fed() && is_shown(command) {
-        let mut feed = host.monitor_feed();
+pub fn notify_monitors_of_call(core: &mut Core, db: DbIndex, command: CommandRef, args: &Args<'_>) {
+    if core.monitors.are_fed() && is_shown(command) {
+        let mut feed = core.monitor_feed();
         feed.feed(db, "lua", command, args, feed.env.index());
     }
 }
 
 /// Removes a monitor.
-pub fn forget_monitor(host: &mut (impl Subscribe + HasMonitors), client: &mut Client) {
+pub fn forget_monitor(core: &mut Core, client: &mut Client) {
     if client.is_monitor() {
         client.set_monitor(false);
-        host.monitors_mut().remove(client.index());
-        update_interests(host);
+        core.monitors.remove(client.index());
+        update_interests(core);
     }
 }
 

@@ -11,17 +11,12 @@ use std::fmt::Write as _;
 
 use commands::Args;
 use commands::table::CommandRef;
-pub use feed::{
-    FeedMonitors, HasMonitorFeed, forget_monitor, notify_monitors, notify_monitors_of_call,
-    notify_monitors_of_script,
-};
+pub use feed::{forget_monitor, notify_monitors, notify_monitors_of_call, notify_monitors_of_script};
 use runtime::clock;
 use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::telemetry::secrets::without_secrets;
-
-part!(pub trait HasMonitors { fn monitors / monitors_mut -> Monitors });
 
 /// The monitors of a core.
 #[derive(Default)]

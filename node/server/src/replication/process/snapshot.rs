@@ -17,28 +17,18 @@ use rdb::joined::Joined;
 use runtime::executor;
 use store::Keyspace;
 
-use crate::cluster_node::HasCluster;
 use crate::cluster_node::route::migrates_to_sibling;
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Filter;
-use crate::scheduler::tasks::Spawn;
-use crate::scripts::HasScripts;
-use crate::storage::{HasSnapshotter, pause_after_key, slots_where};
+use crate::storage::{pause_after_key, slots_where};
 
 /// The number of chunks that a core writes ahead.
 const CHUNKS_AHEAD: usize = 16;
 
 /// How long a core waits for room in its queue, and the reader for a chunk.
 const POLL: Duration = Duration::from_millis(1);
-
-/// What it takes to begin a snapshot on all cores.
-pub trait JoinHost: Coordinate + HasCluster + HasScripts + HasSnapshotter + Spawn {
-    /// Within a cross-core transaction: holds all cores, and brings the slots that are on their way to their new owners.
-    /// Returns false if a key may still be on two cores, or a core is loading or in the middle of a script.
-    fn settle_all_keys(&mut self) -> bool;
-}
 
 struct Chunk {
     bytes: Parcel<Vec<u8>>,
@@ -69,46 +59,46 @@ pub struct JoinedSnapshot {
 }
 
 impl JoinedSnapshot {
-    /// Begins a snapshot for a reader of this `family`. Call it after [`JoinHost::settle_all_keys`], in the same
+    /// Begins a snapshot for a reader of this `family`. Call it after [`Core::settle_all_keys`], in the same
     /// transaction.
-    pub fn begin<H: JoinHost>(
-        host: &mut H,
+    pub fn begin(
+        core: &mut Core,
         family: Family,
         filter: Filter,
         mut aux: Vec<(&'static str, Vec<u8>)>,
     ) -> JoinedSnapshot {
         probe::mark(Mark::FullSyncJoinsCores);
-        let cores = host.all_cores();
+        let cores = core.all_cores();
         let has_field_expiry =
-            host.on_cores(&cores, |core| core.data().keys().any(Keyspace::may_have_field_expiry));
+            core.on_cores(&cores, |core| core.data.keys().any(Keyspace::may_have_field_expiry));
         let version = family.version(has_field_expiry.contains(&true));
         let queues = cores.iter().map(|_| VecDeque::with_capacity(CHUNKS_AHEAD)).collect();
         let queues = Arc::new(Queues(Mutex::new(Some(queues))));
-        let counts = host.on_cores(&cores, |core| {
-            let cluster = core.cluster();
+        let counts = core.on_cores(&cores, |core| {
+            let cluster = &core.cluster;
             let is_here = |slot: Slot| {
                 !filter.no_keys && (cluster.serves(slot) || cluster.importing_from(slot).is_some())
             };
             let (slots, queues) = (slots_where(is_here), queues.clone());
             let id = core.snapshotter().begin_part(version, slots);
             core.spawn(move |core| write_part(core, id, queues));
-            core.data().keys().of(0).map_or((0, 0), |keys| (keys.len() as u64, keys.expires_len() as u64))
+            core.data.keys().of(0).map_or((0, 0), |keys| (keys.len() as u64, keys.expires_len() as u64))
         });
         let (keys, expires) = counts.iter().fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
-        let whole = host.on_cores(&cores, |core| {
-            let cluster = core.cluster();
+        let whole = core.on_cores(&cores, |core| {
+            let cluster = &core.cluster;
             let stays =
                 |slot: &Slot| cluster.migrating_to(*slot).is_none() || migrates_to_sibling(cluster, *slot);
             Parcel::new(|| Vec::from_iter(cluster.myself().slots.iter().filter(stays)))
         });
         aux.push(super::whole_slots_field(&whole.into_iter().flat_map(Parcel::open).collect()));
-        let codes = host.on_core(0, |core| {
-            Parcel::new(|| Vec::from_iter(core.scripting().library_codes().map(|code| code.to_vec())))
+        let codes = core.on_core(0, |core| {
+            Parcel::new(|| Vec::from_iter(core.scripting.library_codes().map(|code| code.to_vec())))
         });
         let functions = codes.open().into_iter().filter(|_| !filter.no_functions).map(Bytes::from).collect();
         let mut header = Vec::new();
         let file =
-            Joined::begin(host.snapshotter().file(version, aux, functions), keys, expires, &mut header);
+            Joined::begin(core.snapshotter().file(version, aux, functions), keys, expires, &mut header);
         JoinedSnapshot { queues, file, header, turns: (0..cores.len()).collect(), is_within_record: false }
     }
 
@@ -154,25 +144,25 @@ impl Drop for JoinedSnapshot {
 }
 
 /// Writes the records of one core to its queue.
-async fn write_part(host: Rc<RefCell<impl JoinHost>>, id: SnapshotId, queues: Arc<Queues>) {
-    let (core, mut bytes) = (usize::from(host.borrow().env().index()), Vec::new());
-    let waiting = || queues.lock().as_ref().map(|queues| queues[core].len());
+async fn write_part(core: Rc<RefCell<Core>>, id: SnapshotId, queues: Arc<Queues>) {
+    let (core_index, mut bytes) = (usize::from(core.borrow().env.index()), Vec::new());
+    let waiting = || queues.lock().as_ref().map(|queues| queues[core_index].len());
     while let Some(waiting) = waiting() {
         if waiting >= probe::limit(CHUNKS_AHEAD, 2) {
             executor::sleep(POLL).await;
             continue;
         }
         bytes.clear();
-        let state = host.borrow_mut().snapshotter().pull(id, &mut bytes);
+        let state = core.borrow_mut().snapshotter().pull(id, &mut bytes);
         let is_boundary =
-            state != Pull::More || host.borrow_mut().snapshotter().reach_boundary(id, &mut bytes);
+            state != Pull::More || core.borrow_mut().snapshotter().reach_boundary(id, &mut bytes);
         if let Some(queues) = queues.lock().as_mut() {
-            queues[core].push_back(Chunk { bytes: Parcel::new(|| bytes.clone()), is_boundary, state });
+            queues[core_index].push_back(Chunk { bytes: Parcel::new(|| bytes.clone()), is_boundary, state });
         }
         if state != Pull::More {
             break;
         }
-        pause_after_key(&host, id).await;
+        pause_after_key(&core, id).await;
     }
-    host.borrow_mut().snapshotter().end(id);
+    core.borrow_mut().snapshotter().end(id);
 }

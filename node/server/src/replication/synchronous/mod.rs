@@ -22,8 +22,7 @@ use self::members::{Joining, Review};
 use self::rounds::{Rounds, SILENCE_MS};
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::pause::Pause;
-use crate::client::sockets::HasSockets;
-use crate::cluster_node::ClusterEvents;
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::settings;
@@ -101,30 +100,30 @@ view! {
         loading: &'a LoadState,
         replication: &'a mut Replication,
     }
-    pub trait HasConfirmer { fn confirmer(&mut self); }
+    pub fn confirmer(&mut self);
 }
 
 /// Called once per iteration, after its commands and before its replies are sent.
 #[inline]
-pub fn confirm_writes(host: &mut (impl HasConfirmer + HasSockets + ClusterEvents)) {
-    let Confirmer { env, replication, .. } = host.confirmer();
+pub fn confirm_writes(core: &mut Core) {
+    let Confirmer { env, replication, .. } = core.confirmer();
     if !env.config().ringmaster.synchronous_replication
         && replication.synchronous.is_none()
         && !replication.has_lost_replies
     {
         return;
     }
-    host.confirmer().run();
-    if std::mem::take(&mut host.confirmer().replication.has_lost_replies) {
-        let Confirmer { data, scripting, .. } = host.confirmer();
+    core.confirmer().run();
+    if std::mem::take(&mut core.confirmer().replication.has_lost_replies) {
+        let Confirmer { data, scripting, .. } = core.confirmer();
         let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
-        host.sockets().drop_unconfirmed_replies(&unfinished);
+        core.sockets().drop_unconfirmed_replies(&unfinished);
     }
-    if host.confirmer().cluster.awaits_pause() {
-        host.confirmer().report_pause();
+    if core.confirmer().cluster.awaits_pause() {
+        core.confirmer().report_pause();
     }
-    if host.confirmer().cluster.has_effects() {
-        host.cluster_changed();
+    if core.confirmer().cluster.has_effects() {
+        core.cluster_changed();
     }
 }
 

@@ -7,8 +7,8 @@ use rdb::functions::FunctionsError;
 use resp::Reply;
 use scripting::Library;
 
-use crate::scripts::handlers::ManageScripts;
-use crate::scripts::{HasScripts, RestorePolicy, ScriptKind};
+use crate::core::Core;
+use crate::scripts::{RestorePolicy, ScriptKind};
 
 const NO_LIBRARY: Error = Error::new("ERR Library not found");
 
@@ -26,7 +26,7 @@ const RESTORE_POLICY: Error =
     Error::new("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
 
 /// FUNCTION LOAD [REPLACE] code: replies the library's name.
-pub fn load(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let last = args.len() - 1;
     let mut replace = false;
     for i in 2..last {
@@ -38,46 +38,46 @@ pub fn load(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -
         }
         replace = true;
     }
-    let name = host.scripting_mut().load_function_library(args[last], replace);
+    let name = core.scripting.load_function_library(args[last], replace);
     let name = name.map_err(|text| Error::text(format!("ERR {text}")))?;
-    changed(host, args);
+    changed(core, args);
     reply.bulk(name.as_bytes());
     Ok(())
 }
 
 /// FUNCTION DELETE library
-pub fn delete(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
-    if !host.scripting_mut().engine.delete_library(args[2]) {
+pub fn delete(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+    if !core.scripting.engine.delete_library(args[2]) {
         return Err(NO_LIBRARY);
     }
-    changed(host, args);
+    changed(core, args);
     reply.ok();
     Ok(())
 }
 
 /// FUNCTION FLUSH [ASYNC | SYNC]
-pub fn flush(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn flush(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     match args.len() {
         2 => {}
         3 if args.is(2, "async") || args.is(2, "sync") => {}
         3 => return Err(FLUSH_OPTIONS),
         _ => return Err(FLUSH_ARGUMENTS),
     }
-    host.scripting_mut().engine.flush_functions();
-    changed(host, args);
+    core.scripting.engine.flush_functions();
+    changed(core, args);
     reply.ok();
     Ok(())
 }
 
 /// FUNCTION DUMP
-pub fn dump(host: &impl ManageScripts, reply: &mut Reply) -> CommandResult {
-    let codes = host.scripting().engine.libraries().map(|library| library.code.as_ref());
-    reply.bulk(&functions::dump(codes, host.env().config().persistence.rdbcompression));
+pub fn dump(core: &Core, reply: &mut Reply) -> CommandResult {
+    let codes = core.scripting.engine.libraries().map(|library| library.code.as_ref());
+    reply.bulk(&functions::dump(codes, core.env.config().persistence.rdbcompression));
     Ok(())
 }
 
 /// FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]
-pub fn restore(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let policy = match args.len() {
         3 => RestorePolicy::Append,
         4 if args.is(3, "append") => RestorePolicy::Append,
@@ -87,7 +87,7 @@ pub fn restore(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply
         _ => return Err(RESTORE_ARGUMENTS),
     };
     let codes =
-        functions::restore(args[2], host.data().settings().restore_checks.versions).map_err(|refused| {
+        functions::restore(args[2], core.data.settings().restore_checks.versions).map_err(|refused| {
             Error::new(match refused {
                 FunctionsError::Footer => "ERR DUMP payload version or checksum are wrong",
                 FunctionsError::NotFunction => "ERR given type is not a function",
@@ -95,24 +95,24 @@ pub fn restore(host: &mut impl ManageScripts, args: &Args<'_>, reply: &mut Reply
                 FunctionsError::Code => "ERR failed loading the given functions payload",
             })
         })?;
-    let loaded = host.scripting_mut().load_function_libraries(&codes, policy);
+    let loaded = core.scripting.load_function_libraries(&codes, policy);
     loaded.map_err(|text| Error::text(format!("ERR {text}")))?;
     // A replica may refuse the version of the client's payload.
     let payload = functions::dump(codes.iter().map(Vec::as_slice), false);
-    changed(host, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
+    changed(core, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
     reply.ok();
     Ok(())
 }
 
 /// Propagates the command `args`, which changed the libraries, to the replicas and the append-only file.
-fn changed(host: &mut impl ManageScripts, args: &Args<'_>) {
-    host.data_mut().add_dirty(1);
+fn changed(core: &mut Core, args: &Args<'_>) {
+    core.data.add_dirty(1);
     // The libraries of the first core are those of the process.
-    host.propagate_unless_internal(args, host.env().index() != 0);
+    core.propagate_unless_internal(args, core.env.index() != 0);
 }
 
 /// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]
-pub fn list(host: &impl HasScripts, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn list(core: &Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let (mut pattern, mut with_code, mut at) = (None, false, 2);
     while at < args.len() {
         if !with_code && args.is(at, "withcode") {
@@ -129,7 +129,7 @@ pub fn list(host: &impl HasScripts, args: &Args<'_>, reply: &mut Reply) -> Comma
     let wanted = |library: &&Library| {
         pattern.is_none_or(|pattern| matches(pattern, library.name.as_bytes(), Case::Insensitive))
     };
-    let libraries: Vec<&Library> = host.scripting().engine.libraries().filter(wanted).collect();
+    let libraries: Vec<&Library> = core.scripting.engine.libraries().filter(wanted).collect();
     reply.array(libraries.len());
     for library in libraries {
         describe(library, with_code, reply);
@@ -183,17 +183,17 @@ impl Functions {
     ///
     /// # Errors
     /// A script of EVAL is suspended: the core is busy.
-    pub fn collect(host: &impl HasScripts) -> Result<Functions, Error> {
-        let is_eval = host.scripting().running().is_some_and(|running| running.origin == ScriptKind::Script);
-        if is_eval && host.scripting().is_suspended() {
-            return Err(host.scripting().busy());
+    pub fn collect(core: &Core) -> Result<Functions, Error> {
+        let is_eval = core.scripting.running().is_some_and(|running| running.origin == ScriptKind::Script);
+        if is_eval && core.scripting.is_suspended() {
+            return Err(core.scripting.busy());
         }
-        let running = host.scripting().suspended_script().map(|(words, name, ms)| {
+        let running = core.scripting.suspended_script().map(|(words, name, ms)| {
             let words = words.iter().map(|word| word[..].into()).collect();
             let name = name.to_owned();
             Running { name, words, ms }
         });
-        let usage = host.scripting().engine.usage();
+        let usage = core.scripting.engine.usage();
         Ok(Functions { running, libraries: usage.libraries, functions: usage.functions })
     }
 

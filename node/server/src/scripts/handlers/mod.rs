@@ -11,57 +11,49 @@ use commands::table::ServerCommand;
 
 use crate::client::call::Call;
 use crate::cluster_node::route::RouteFlags;
-use crate::command::Execute;
-use crate::keyspace::HasData;
-use crate::process::env::HasEnv;
-use crate::propagation::Propagate;
+use crate::core::Core;
 use crate::pubsub::monitor;
-use crate::scripts::{Caller, HasScripts, RunScripts, run_script};
-
-/// What it takes to change the loaded scripts and functions.
-pub trait ManageScripts: HasEnv + HasScripts + HasData + Propagate {}
-
-impl<H: HasEnv + HasScripts + HasData + Propagate> ManageScripts for H {}
+use crate::scripts::{Caller, run_script};
 
 /// EVAL, EVALSHA, FCALL and their read-only forms.
-pub fn eval(host: &mut (impl RunScripts + Execute), call: &mut Call<'_>) -> CommandResult {
+pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let route_flags = RouteFlags {
         asking: call.client.is_asking(),
         readonly: call.client.is_readonly(),
         transport: call.client.transport(),
         ..RouteFlags::default()
     };
-    let caller = Caller { context: host.exec_context(call.client), route_flags, is_confined: false };
-    monitor::notify_monitors_of_script(host, call.client, call.command, call.args, host.env().index());
-    let outcome = run_script(host, caller, call.command, call.args, call.client.reply_mut());
-    if host.access_mut().log_mut().lacks_client() {
-        let line = host.describe_client(call.client);
-        host.access_mut().log_mut().set_client(&line);
+    let caller = Caller { context: core.exec_context(call.client), route_flags, is_confined: false };
+    monitor::notify_monitors_of_script(core, call.client, call.command, call.args, core.env.index());
+    let outcome = run_script(core, caller, call.command, call.args, call.client.reply_mut());
+    if core.access.log_mut().lacks_client() {
+        let line = core.describe_client(call.client);
+        core.access.log_mut().set_client(&line);
     }
     outcome?;
-    if host.scripting().is_suspended() {
+    if core.scripting.is_suspended() {
         call.client.block();
     }
     Ok(())
 }
 
 /// SCRIPT and FUNCTION subcommands.
-pub fn manage(host: &mut impl ManageScripts, call: &mut Call<'_>) -> CommandResult {
+pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, reply) = (call.args, call.client.reply_mut());
     match call.kind {
-        ServerCommand::FunctionDelete => function::delete(host, args, reply),
-        ServerCommand::FunctionDump => function::dump(host, reply),
-        ServerCommand::FunctionFlush => function::flush(host, args, reply),
-        ServerCommand::FunctionKill => script::kill(host.scripting_mut(), true, reply),
-        ServerCommand::FunctionList => function::list(host, args, reply),
-        ServerCommand::FunctionLoad => function::load(host, args, reply),
-        ServerCommand::FunctionRestore => function::restore(host, args, reply),
+        ServerCommand::FunctionDelete => function::delete(core, args, reply),
+        ServerCommand::FunctionDump => function::dump(core, reply),
+        ServerCommand::FunctionFlush => function::flush(core, args, reply),
+        ServerCommand::FunctionKill => script::kill(&mut core.scripting, true, reply),
+        ServerCommand::FunctionList => function::list(core, args, reply),
+        ServerCommand::FunctionLoad => function::load(core, args, reply),
+        ServerCommand::FunctionRestore => function::restore(core, args, reply),
         ServerCommand::ScriptDebug => script::debug(args, reply),
-        ServerCommand::ScriptExists => script::exists(host.scripting_mut(), args, reply),
-        ServerCommand::ScriptFlush => script::flush(host.scripting_mut(), args, reply),
-        ServerCommand::ScriptKill => script::kill(host.scripting_mut(), false, reply),
-        ServerCommand::ScriptLoad => script::load(host.scripting_mut(), args, reply),
-        ServerCommand::ScriptShow => script::show(host.scripting_mut(), args, reply),
+        ServerCommand::ScriptExists => script::exists(&mut core.scripting, args, reply),
+        ServerCommand::ScriptFlush => script::flush(&mut core.scripting, args, reply),
+        ServerCommand::ScriptKill => script::kill(&mut core.scripting, false, reply),
+        ServerCommand::ScriptLoad => script::load(&mut core.scripting, args, reply),
+        ServerCommand::ScriptShow => script::show(&mut core.scripting, args, reply),
         _ => Ok(()),
     }
 }

@@ -8,15 +8,15 @@ use std::time::Duration;
 use ::aof::Relation;
 use runtime::executor;
 
-use crate::process::env::HasEnv;
+use crate::core::Core;
 
 /// The time between two looks at the progress of the siblings.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Waits until everything that the cores have appended is safe, but only as long as that `is_awaited`.
 /// Returns whether it is.
-pub async fn secure_aofs<H: HasEnv>(host: &RefCell<H>, is_awaited: impl Fn(&H) -> bool) -> bool {
-    let process = host.borrow().env().process().clone();
+pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> bool) -> bool {
+    let process = core.borrow().env.process().clone();
     let progress = process.aof_progress();
     if process.core_count() == 1 {
         return true;
@@ -30,7 +30,7 @@ pub async fn secure_aofs<H: HasEnv>(host: &RefCell<H>, is_awaited: impl Fn(&H) -
         let reaches =
             |relation| progress.positions(relation).zip(&target).all(|(now, wanted)| now >= *wanted);
         while !reaches(goal) {
-            if !is_awaited(&host.borrow()) {
+            if !is_awaited(&core.borrow()) {
                 return false;
             }
             // Fsyncs are of no use before the target is settled. A core whose AOF is off notices that only when it wakes.

@@ -36,7 +36,7 @@ view! {
         saves: &'a Saves,
         aof: &'a mut Aof,
     }
-    pub trait HasCommitter { fn committer(&mut self); }
+    pub fn committer(&mut self);
 }
 
 impl Committer<'_> {

@@ -22,18 +22,16 @@ use runtime::executor;
 use runtime::log::{notice, warning};
 use runtime::storage::{self, block_on};
 
+use crate::core::Core;
 use crate::keyspace::{flush_all, with_expired_keys};
 use crate::process::env::Env;
-use crate::propagation::Propagate;
-use crate::scheduler::HasScheduler;
 use crate::storage::aof::State;
 use crate::storage::aof::files::Folder;
-use crate::storage::aof::replay::{Replay, ReplayHost};
+use crate::storage::aof::replay::Replay;
 use crate::storage::aof::tail::{self, Tail};
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
 use crate::storage::staged_load::StagedLoad;
 use crate::storage::streams;
-use crate::storage::{HasAof, InstallHost};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_micros(200);
@@ -41,26 +39,21 @@ const SLICE: Duration = Duration::from_micros(200);
 /// Commands to run between two looks at the clock.
 const STEP: usize = 32;
 
-/// What it takes to load the base file and to run the commands after it.
-pub trait AofLoadHost: HasAof + InstallHost + ReplayHost {}
-
-impl<H: HasAof + InstallHost + ReplayHost> AofLoadHost for H {}
-
 /// Loads the AOF in the core's folder, if there is one. Clients get -LOADING meanwhile.
 ///
 /// # Errors
 /// One sentence for the log: why the data cannot be trusted.
-pub async fn load_aof(host: &RefCell<impl AofLoadHost + HasScheduler>) -> Result<(), String> {
-    let mut loader = Loader::new(&mut *host.borrow_mut())?;
+pub async fn load_aof(core: &RefCell<Core>) -> Result<(), String> {
+    let mut loader = Loader::new(&mut core.borrow_mut())?;
     loop {
-        let progress = loader.step(&mut *host.borrow_mut(), SLICE)?;
+        let progress = loader.step(&mut core.borrow_mut(), SLICE)?;
         match progress {
             Progress::Complete => return Ok(()),
             Progress::NeedsInput => {
                 let bytes = loader.read().await?;
-                host.borrow_mut().loading_mut().advance(bytes);
+                core.borrow_mut().loading.advance(bytes);
             }
-            Progress::More => host.borrow_mut().scheduler_mut().keep_awake(),
+            Progress::More => core.borrow_mut().scheduler.keep_awake(),
         }
         executor::yield_now().await;
     }
@@ -71,30 +64,30 @@ pub async fn load_aof(host: &RefCell<impl AofLoadHost + HasScheduler>) -> Result
 /// # Errors
 /// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
 /// keys stay.
-pub fn reload_aof(host: &mut (impl AofLoadHost + Propagate)) -> Result<(), String> {
-    if host.aof().state() == State::WaitingForBase {
+pub fn reload_aof(core: &mut Core) -> Result<(), String> {
+    if core.aof.state() == State::WaitingForBase {
         return Err("The append only file was turned on and has no base yet".into());
     }
-    if host.aof().needs_rewrite() {
+    if core.aof.needs_rewrite() {
         return Err("The append only file may lack commands after a failed fsync".into());
     }
     // The keys are deleted next: commands that are not in the file would be lost.
-    if !host.aof_mut().write() {
+    if !core.aof.write() {
         return Err("The append only file cannot be written".into());
     }
-    host.data_mut().before_reload();
-    flush_all(host);
+    core.data.before_reload();
+    flush_all(core);
     // The commands are in the AOF already.
-    host.data_mut().set_recording(false);
-    let loaded = Loader::new(host).and_then(|mut loader| {
-        while loader.step(host, Duration::MAX)? == Progress::NeedsInput {
+    core.data.set_recording(false);
+    let loaded = Loader::new(core).and_then(|mut loader| {
+        while loader.step(core, Duration::MAX)? == Progress::NeedsInput {
             block_on(loader.read())?;
         }
         Ok(())
     });
-    host.loading_mut().end();
-    host.update_recording();
-    host.data_mut().clear_dirty();
+    core.loading.end();
+    core.update_recording();
+    core.data.clear_dirty();
     loaded
 }
 
@@ -138,13 +131,13 @@ impl Loader {
     ///
     /// # Errors
     /// One sentence for the log.
-    fn new(host: &mut impl AofLoadHost) -> Result<Loader, String> {
-        let files = host.aof_mut().find_files()?;
+    fn new(core: &mut Core) -> Result<Loader, String> {
+        let files = core.aof.find_files()?;
         let total: u64 = files.iter().map(|(_, size, _)| size).sum();
-        let now_ms = host.env().now_ms();
-        host.loading_mut().begin(now_ms, total);
+        let now_ms = core.env.now_ms();
+        core.loading.begin(now_ms, total);
         Ok(Loader {
-            folder: host.aof().folder.clone(),
+            folder: core.aof.folder.clone(),
             files,
             current: None,
             started: Instant::now(),
@@ -156,15 +149,15 @@ impl Loader {
     ///
     /// # Errors
     /// One sentence for the log: why the data cannot be trusted.
-    fn step(&mut self, host: &mut impl AofLoadHost, limit: Duration) -> Result<Progress, String> {
+    fn step(&mut self, core: &mut Core, limit: Duration) -> Result<Progress, String> {
         // Keys expire only when the AOF deletes them.
-        with_expired_keys(host, ExpiredKeys::Keep, |host| self.load_slice(host, limit))
+        with_expired_keys(core, ExpiredKeys::Keep, |core| self.load_slice(core, limit))
     }
 
-    fn load_slice(&mut self, host: &mut impl AofLoadHost, limit: Duration) -> Result<Progress, String> {
+    fn load_slice(&mut self, core: &mut Core, limit: Duration) -> Result<Progress, String> {
         let start = Instant::now();
         while start.elapsed() < limit {
-            if self.current.is_none() && !self.open_next(host.env())? {
+            if self.current.is_none() && !self.open_next(&core.env)? {
                 if !self.is_empty {
                     let seconds = self.started.elapsed().as_secs_f64();
                     notice!("DB loaded from append only file: {seconds:.3} seconds");
@@ -172,10 +165,10 @@ impl Loader {
                 return Ok(Progress::Complete);
             }
             let Some(current) = &mut self.current else { continue };
-            match current.run_some(host)? {
+            match current.run_some(core)? {
                 Stop::Goes => {}
                 Stop::NeedsInput => return Ok(Progress::NeedsInput),
-                Stop::Ends { is_corrupt } => self.end_file(host, is_corrupt)?,
+                Stop::Ends { is_corrupt } => self.end_file(core, is_corrupt)?,
             }
         }
         Ok(Progress::More)
@@ -231,7 +224,7 @@ impl Loader {
     }
 
     /// Cuts off what is left of the current file after its last complete command.
-    fn end_file(&mut self, host: &mut impl AofLoadHost, is_corrupt: bool) -> Result<(), String> {
+    fn end_file(&mut self, core: &mut Core, is_corrupt: bool) -> Result<(), String> {
         let Some(OpenFile { name, kind, path, size, valid, replay, started, .. }) = self.current.take()
         else {
             return Ok(());
@@ -242,10 +235,10 @@ impl Loader {
         let offset = replay.multi_offset().unwrap_or(valid);
         if offset < size {
             let tail = Tail { path, size, end: End { valid: offset, is_corrupt, bad_checksum: None } };
-            tail.check(host.env().config(), self.files.iter().all(|(_, size, _)| *size == 0))?;
+            tail.check(core.env.config(), self.files.iter().all(|(_, size, _)| *size == 0))?;
             tail::cut(&tail.path, offset)?;
             tail.report();
-            host.aof_mut().note_truncation(size - offset, self.files.is_empty());
+            core.aof.note_truncation(size - offset, self.files.is_empty());
         }
         notice!("DB loaded from {kind} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
         Ok(())
@@ -265,14 +258,14 @@ enum Stop {
 
 impl OpenFile {
     /// Runs some commands, or loads a part of the snapshot.
-    fn run_some(&mut self, host: &mut impl AofLoadHost) -> Result<Stop, String> {
+    fn run_some(&mut self, core: &mut Core) -> Result<Stop, String> {
         let is_at_start = self.offset == 0 && self.start == 0 && self.snapshot.is_none();
         if is_at_start && rdb::load::begins_file(&self.buffer) {
             notice!("Reading RDB base file on AOF loading...");
-            self.snapshot = Some(Box::new(StagedLoad::begin(host.env(), host.data(), ExpiredPolicy::Keep)));
+            self.snapshot = Some(Box::new(StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep)));
         }
         if let Some(image) = self.snapshot.take() {
-            return self.load_snapshot_part(host, image);
+            return self.load_snapshot_part(core, image);
         }
         for _ in 0..STEP {
             let rest = &self.buffer[self.start..];
@@ -281,7 +274,7 @@ impl OpenFile {
                 Ok(Found::Incomplete) if self.ended => return Ok(Stop::Ends { is_corrupt: false }),
                 Ok(Found::Incomplete) => return Ok(Stop::NeedsInput),
                 Ok(Found::Annotation(len)) => {
-                    let author = &mut host.aof_mut().author;
+                    let author = &mut core.aof.author;
                     if let Some(Mark::Run(anchor)) =
                         author.is_none().then(|| Mark::parse(&rest[..len])).flatten()
                     {
@@ -294,7 +287,7 @@ impl OpenFile {
                     let at = self.offset + self.start as u64;
                     // The commands of a transaction run at its EXEC.
                     let begin = self.replay.multi_offset().unwrap_or(at);
-                    self.replay.run(host, &words, at).map_err(|e| self.bad_command(&e, begin))?;
+                    self.replay.run(core, &words, at).map_err(|e| self.bad_command(&e, begin))?;
                     self.advance(len);
                 }
             }
@@ -303,14 +296,10 @@ impl OpenFile {
     }
 
     /// Loads a part of the snapshot. Commands may follow its end.
-    fn load_snapshot_part(
-        &mut self,
-        host: &mut impl InstallHost,
-        mut image: Box<StagedLoad>,
-    ) -> Result<Stop, String> {
+    fn load_snapshot_part(&mut self, core: &mut Core, mut image: Box<StagedLoad>) -> Result<Stop, String> {
         image.feed(&self.buffer[self.start..]);
         self.start = self.buffer.len();
-        let progress = image.load_slice(host.env(), host.data(), SLICE);
+        let progress = image.load_slice(&core.env, &core.data, SLICE);
         let (name, at) = (&self.name, image.position());
         let failed = |why: String| {
             let way_out = tail::without_aof(&self.path.with_file_name(""));
@@ -325,7 +314,7 @@ impl OpenFile {
             Progress::Complete => {
                 self.start = self.buffer.len() - image.rest().len();
                 self.valid = self.offset + self.start as u64;
-                return image.install(host, ExistingKeys::Kept).map(|_| Stop::Goes).map_err(failed);
+                return image.install(core, ExistingKeys::Kept).map(|_| Stop::Goes).map_err(failed);
             }
         };
         self.snapshot = Some(image);

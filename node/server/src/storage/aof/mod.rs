@@ -112,8 +112,6 @@ pub struct Aof {
     write_delay: Duration,
 }
 
-part!(pub trait HasAof { fn aof / aof_mut -> Aof });
-
 impl Aof {
     /// The AOF of the core of `env`, not opened yet.
     pub fn new(env: &Env) -> Aof {

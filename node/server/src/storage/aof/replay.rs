@@ -9,18 +9,10 @@ use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions::HasAccess;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
-use crate::command::Execute;
-use crate::keyspace::HasData;
-use crate::process::env::HasEnv;
+use crate::core::Core;
 use crate::propagation::batch::is_empty_hdel;
-
-/// What it takes to run the commands of a file.
-pub trait ReplayHost: HasEnv + HasData + HasAccess + Execute {}
-
-impl<H: HasEnv + HasData + HasAccess + Execute> ReplayHost for H {}
 
 /// Runs the commands of one file in order.
 #[derive(Default)]
@@ -45,7 +37,7 @@ impl Replay {
     ///
     /// # Errors
     /// Why the command is invalid, as the beginning of a sentence.
-    pub fn run(&mut self, host: &mut impl ReplayHost, words: &[&[u8]], at: u64) -> Result<(), String> {
+    pub fn run(&mut self, core: &mut Core, words: &[&[u8]], at: u64) -> Result<(), String> {
         if words[0].eq_ignore_ascii_case(b"multi") && self.transaction.is_none() {
             self.transaction = Some((at, Vec::new()));
         } else if words[0].eq_ignore_ascii_case(b"exec")
@@ -53,17 +45,17 @@ impl Replay {
         {
             for words in queue {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-                self.run_one(host, &words)?;
+                self.run_one(core, &words)?;
             }
         } else if let Some((_, queue)) = &mut self.transaction {
             queue.push(words.iter().map(|word| word.to_vec()).collect());
         } else {
-            self.run_one(host, words)?;
+            self.run_one(core, words)?;
         }
         Ok(())
     }
 
-    fn run_one(&mut self, host: &mut impl ReplayHost, words: &[&[u8]]) -> Result<(), String> {
+    fn run_one(&mut self, core: &mut Core, words: &[&[u8]]) -> Result<(), String> {
         if is_empty_hdel(words) {
             if !std::mem::replace(&mut self.has_logged_empty_hdel, true) {
                 warning!("Skipping HDEL commands without a field, which earlier versions wrote");
@@ -83,17 +75,16 @@ impl Replay {
         };
         let outcome = match command.run {
             Run::Data(_) => {
-                let context = ExecContext::replay(host.env().index(), self.db);
-                host.run_data(&mut self.reply, command, &args, slot, context)
+                let context = ExecContext::replay(core.env.index(), self.db);
+                core.run_data(&mut self.reply, command, &args, slot, context)
             }
             Run::Server(ServerCommand::Select) => {
-                let db = args
-                    .integer(1)
-                    .and_then(|number| host.data().settings().database(Origin::Replay, number));
+                let db =
+                    args.integer(1).and_then(|number| core.data.settings().database(Origin::Replay, number));
                 self.db = db.map_err(|_| format!("No such database '{}'", words[1].escape_ascii()))?;
                 Ok(())
             }
-            _ => run_server_command(host, command, &args, slot),
+            _ => run_server_command(core, command, &args, slot),
         };
         self.reply.clear();
         if let Err(error) = outcome {
@@ -103,7 +94,7 @@ impl Replay {
                 error.as_str(),
                 command.name
             );
-            if host.env().config().replication.propagation_error_behavior == PropagationError::Panic {
+            if core.env.config().replication.propagation_error_behavior == PropagationError::Panic {
                 return Err(format!("The command '{}' failed", command.name));
             }
         }
@@ -113,13 +104,13 @@ impl Replay {
 
 /// Runs a server command with a temporary client that has no connection.
 fn run_server_command(
-    host: &mut impl ReplayHost,
+    core: &mut Core,
     command: CommandRef,
     args: &Args<'_>,
     slot: Option<base::Slot>,
 ) -> Result<(), Error> {
-    let user = host.access().users().default_user().clone();
-    let mut client = Client::for_replay(host.env(), user).map_err(|e| Error::text(format!("ERR {e}")))?;
-    let context = ExecContext::replay(host.env().index(), 0);
-    host.call_once(&mut client, command, args, slot, context)
+    let user = core.access.users().default_user().clone();
+    let mut client = Client::for_replay(&core.env, user).map_err(|e| Error::text(format!("ERR {e}")))?;
+    let context = ExecContext::replay(core.env.index(), 0);
+    core.call_once(&mut client, command, args, slot, context)
 }

@@ -16,14 +16,12 @@ use config::{Config, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::{Env, HasEnv};
+use crate::process::env::Env;
 use crate::process::folders::folder;
-use crate::propagation::Propagate;
 use crate::scheduler::Scheduler;
-use crate::scheduler::tasks::Spawn;
 use crate::scripts::Scripting;
 use crate::storage::aof::State;
 use crate::storage::aof::barrier::secure_aofs;
@@ -31,7 +29,7 @@ use crate::storage::aof::base::CommandFormat;
 use crate::storage::aof::links::Links;
 use crate::storage::aof::writer::Writer;
 use crate::storage::rdb::files::{WriteError, write_and_rename, write_temporary};
-use crate::storage::{Aof, HasAof, HasLoadState, HasSnapshotter, Saves, Snapshotter, temporary_path};
+use crate::storage::{Aof, Saves, Snapshotter, temporary_path};
 
 /// Answer to BGREWRITEAOF during a rewrite.
 const IN_PROGRESS: Error = Error::new("ERR Background append only file rewriting already in progress");
@@ -55,69 +53,61 @@ view! {
         saves: &'a Saves,
         aof: &'a mut Aof,
     }
-    pub trait HasRewriter { fn rewriter(&mut self); }
+    pub fn rewriter(&mut self);
 }
-
-/// What it takes to run a rewrite in the background, and to turn the AOF on and off.
-pub trait RewriteHost:
-    HasEnv + HasAof + HasLoadState + HasRewriter + HasSnapshotter + Propagate + Spawn
-{
-}
-
-impl<H: HasEnv + HasAof + HasLoadState + HasRewriter + HasSnapshotter + Propagate + Spawn> RewriteHost for H {}
 
 /// BGREWRITEAOF: begins a rewrite, or schedules one during a save or a transaction. Returns the reply.
 ///
 /// # Errors
 /// A rewrite is in progress, or none can begin.
-pub fn request_aof_rewrite(host: &mut impl RewriteHost) -> Result<&'static str, Error> {
-    if host.aof().rewrites.is_running() {
+pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
+    if core.aof.rewrites.is_running() {
         return Err(IN_PROGRESS);
     }
-    if host.rewriter().saves.is_running() || must_wait(host) {
-        host.aof_mut().rewrites.schedule_without_delay();
+    if core.rewriter().saves.is_running() || must_wait(core) {
+        core.aof.rewrites.schedule_without_delay();
         return Ok("Background append only file rewriting scheduled");
     }
-    begin_rewrite(host)?;
+    begin_rewrite(core)?;
     Ok("Background append only file rewriting started")
 }
 
 /// Whether a snapshot would now have half of a transaction, or lack slots that are about to come back.
-fn must_wait(host: &mut impl RewriteHost) -> bool {
-    host.in_batch() || host.rewriter().data.may_get_slots_back()
+fn must_wait(core: &mut Core) -> bool {
+    core.in_batch() || core.rewriter().data.may_get_slots_back()
 }
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
-pub fn begin_due_aof_rewrite(host: &mut impl RewriteHost) {
-    if host.rewriter().is_due() {
+pub fn begin_due_aof_rewrite(core: &mut Core) {
+    if core.rewriter().is_due() {
         // The error was logged, and repeated failures delay the next attempt.
-        let _ = begin_rewrite(host);
+        let _ = begin_rewrite(core);
     }
 }
 
-fn begin_rewrite(host: &mut impl RewriteHost) -> Result<(), Error> {
-    let (id, temporary) = host.rewriter().begin()?;
-    host.update_recording();
+fn begin_rewrite(core: &mut Core) -> Result<(), Error> {
+    let (id, temporary) = core.rewriter().begin()?;
+    core.update_recording();
     notice!("Background append only file rewriting started by pid {}", std::process::id());
-    let incremental = host.env().config().persistence.aof_rewrite_incremental_fsync;
-    host.spawn(move |host| rewrite_in_background(host, id, temporary, incremental));
+    let incremental = core.env.config().persistence.aof_rewrite_incremental_fsync;
+    core.spawn(move |core| rewrite_in_background(core, id, temporary, incremental));
     Ok(())
 }
 
 async fn rewrite_in_background(
-    host: Rc<RefCell<impl RewriteHost>>,
+    core: Rc<RefCell<Core>>,
     id: SnapshotId,
     temporary: PathBuf,
     incremental_sync: bool,
 ) {
-    let outcome = write_temporary(&host, id, &temporary, incremental_sync).await;
+    let outcome = write_temporary(&core, id, &temporary, incremental_sync).await;
     if outcome.is_ok() {
         // After a failed fsync nothing becomes safe before the new base file is in its place.
         let may_wait = |aof: &Aof| aof.is_recording() && aof.rewrites.runs(id) && !aof.needs_rewrite();
-        secure_aofs(&host, |host| may_wait(host.aof())).await;
+        secure_aofs(&core, |core| may_wait(&core.aof)).await;
     }
-    let Some(history) = host.borrow_mut().rewriter().end(id, outcome, &temporary) else { return };
-    host.borrow_mut().update_recording();
+    let Some(history) = core.borrow_mut().rewriter().end(id, outcome, &temporary) else { return };
+    core.borrow_mut().update_recording();
     for path in history {
         notice!("Removing {} in the background", path.display());
         if let Err(e) = executor::remove(&path).await {
@@ -130,39 +120,39 @@ async fn rewrite_in_background(
 ///
 /// # Errors
 /// Why the AOF cannot be turned on, for CONFIG SET.
-pub fn set_aof_enabled(host: &mut impl RewriteHost, on: bool) -> Result<(), &'static str> {
-    match (on, host.aof().state()) {
+pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
+    match (on, core.aof.state()) {
         // At startup the files decide.
-        _ if host.loading().is_loading() => {}
-        (true, State::Off) => start_aof(host)?,
+        _ if core.loading.is_loading() => {}
+        (true, State::Off) => start_aof(core)?,
         // This core has missed that the others were turned off in between.
-        (true, _) if host.aof().links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(host),
-        (true, _) if !host.aof().folder.is_in(&host.env().folder()) => move_aof(host),
-        (false, State::On | State::WaitingForBase) => stop_aof(host),
+        (true, _) if core.aof.links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(core),
+        (true, _) if !core.aof.folder.is_in(&core.env.folder()) => move_aof(core),
+        (false, State::On | State::WaitingForBase) => stop_aof(core),
         _ => {}
     }
     Ok(())
 }
 
 /// Takes the AOF to the folder that `dir` names now.
-fn move_aof(host: &mut impl RewriteHost) {
+fn move_aof(core: &mut Core) {
     // The old files are incomplete, and their disk may never take the rest.
-    if host.aof().state() != State::On || host.aof().has_error() {
-        return restart_aof(host);
+    if core.aof.state() != State::On || core.aof.has_error() {
+        return restart_aof(core);
     }
-    host.rewriter().cancel();
-    let home = host.env().folder();
-    if host.aof_mut().move_to(&home).is_err() || must_wait(host) || begin_rewrite(host).is_err() {
-        host.aof_mut().rewrites.schedule_without_delay();
+    core.rewriter().cancel();
+    let home = core.env.folder();
+    if core.aof.move_to(&home).is_err() || must_wait(core) || begin_rewrite(core).is_err() {
+        core.aof.rewrites.schedule_without_delay();
     }
 }
 
 /// Starts the AOF from scratch, because the old files hold other data.
-pub fn restart_aof(host: &mut impl RewriteHost) {
-    if host.aof().state() != State::Off {
-        stop_aof(host);
-        if start_aof(host).is_err() {
-            retry_aof(host);
+pub fn restart_aof(core: &mut Core) {
+    if core.aof.state() != State::Off {
+        stop_aof(core);
+        if start_aof(core).is_err() {
+            retry_aof(core);
         }
     }
 }
@@ -172,54 +162,51 @@ pub fn restart_aof(host: &mut impl RewriteHost) {
 ///
 /// # Errors
 /// The old files cannot be put aside. The keys were not replaced then.
-pub fn replace_aofs<H: RewriteHost + Coordinate, R>(
-    host: &mut H,
-    replace: impl FnOnce(&mut H) -> R,
-) -> io::Result<R> {
-    let (cores, process) = (host.all_cores(), host.env().process().clone());
-    if !host.env().config().persistence.appendonly {
-        return Ok(replace(host));
+pub fn replace_aofs<R>(core: &mut Core, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
+    let (cores, process) = (core.all_cores(), core.env.process().clone());
+    if !core.env.config().persistence.appendonly {
+        return Ok(replace(core));
     }
-    host.on_cores(&cores, |core| stop_aof(core));
-    let homes = Vec::from_iter(process.cores().iter().map(|core| folder(host.env().config(), core)));
+    core.on_cores(&cores, |core| stop_aof(core));
+    let homes = Vec::from_iter(process.cores().iter().map(|location| folder(core.env.config(), location)));
     let progress = process.aof_progress();
     let is_safe =
-        if cores.len() > 1 { progress.replacement.begin(host.env().config(), &homes) } else { Ok(()) };
-    let outcome = is_safe.map(|()| replace(host));
+        if cores.len() > 1 { progress.replacement.begin(core.env.config(), &homes) } else { Ok(()) };
+    let outcome = is_safe.map(|()| replace(core));
     progress.begin_run();
-    host.on_cores(&cores, |core| start_aof(core).unwrap_or_else(|_| retry_aof(core)));
+    core.on_cores(&cores, |core| start_aof(core).unwrap_or_else(|_| retry_aof(core)));
     outcome
 }
 
 /// Keeps trying to turn the AOF on, where no client can be told that it has failed.
-pub fn retry_aof(host: &mut impl RewriteHost) {
+pub fn retry_aof(core: &mut Core) {
     warning!("Failed to start the AOF. A rewrite is scheduled to try again.");
-    host.aof_mut().wait_for_base();
-    host.aof_mut().rewrites.schedule();
+    core.aof.wait_for_base();
+    core.aof.rewrites.schedule();
 }
 
 /// Turns the AOF on. Unlike BGREWRITEAOF this does not wait for a save in progress: until the base file is complete,
 /// new writes are not durable.
-fn start_aof(host: &mut impl RewriteHost) -> Result<(), &'static str> {
-    host.rewriter().cancel();
-    host.aof_mut().wait_for_base();
-    if must_wait(host) {
-        host.aof_mut().rewrites.schedule();
+fn start_aof(core: &mut Core) -> Result<(), &'static str> {
+    core.rewriter().cancel();
+    core.aof.wait_for_base();
+    if must_wait(core) {
+        core.aof.rewrites.schedule();
         notice!(
             "AOF was enabled during a transaction or a slot migration. An AOF background was scheduled to start when possible."
         );
-    } else if begin_rewrite(host).is_err() {
-        host.aof_mut().abandon_base();
+    } else if begin_rewrite(core).is_err() {
+        core.aof.abandon_base();
         return Err(NOT_TURNED_ON);
     }
     Ok(())
 }
 
-fn stop_aof(host: &mut impl RewriteHost) {
-    host.rewriter().cancel();
-    host.aof_mut().finish();
-    host.aof_mut().turn_off();
-    host.update_recording();
+fn stop_aof(core: &mut Core) {
+    core.rewriter().cancel();
+    core.aof.finish();
+    core.aof.turn_off();
+    core.update_recording();
 }
 
 /// The format for a new base file.

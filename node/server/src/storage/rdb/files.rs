@@ -12,9 +12,10 @@ use runtime::executor;
 use runtime::log::warning;
 use runtime::storage::{Writer, block_on};
 
+use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
-use crate::storage::snapshots::{CHUNK, HasSnapshotter, Snapshotter};
+use crate::storage::snapshots::{CHUNK, Snapshotter};
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -58,12 +59,12 @@ pub(super) fn temporary_name(cluster: &Cluster, prefix: &str, number: u64, exten
 
 /// Writes the snapshot `id` to `temporary` and syncs it. The caller renames the file and ends the snapshot afterwards.
 pub async fn write_temporary(
-    host: &RefCell<impl HasSnapshotter>,
+    core: &RefCell<Core>,
     id: SnapshotId,
     temporary: &Path,
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
-    let written = pull_to_file(host, id, temporary, incremental_sync).await;
+    let written = pull_to_file(core, id, temporary, incremental_sync).await;
     if let Err(WriteError::Io(e)) = &written {
         warning!("Write error while saving DB to the disk: {e}");
     }
@@ -75,22 +76,22 @@ pub async fn write_temporary(
 }
 
 async fn pull_to_file(
-    host: &RefCell<impl HasSnapshotter>,
+    core: &RefCell<Core>,
     id: SnapshotId,
     path: &Path,
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
     let (mut file, mut bytes) =
-        (host.borrow_mut().snapshotter().create_file(path, incremental_sync)?, Vec::new());
+        (core.borrow_mut().snapshotter().create_file(path, incremental_sync)?, Vec::new());
     loop {
-        let state = host.borrow_mut().snapshotter().pull(id, reserved(&mut bytes));
+        let state = core.borrow_mut().snapshotter().pull(id, reserved(&mut bytes));
         match state {
             Pull::Cancelled => return Err(WriteError::Cancelled),
             Pull::Done => return Ok(finish(file, bytes).await?),
             Pull::More if is_full(&bytes) => file.write(&mut bytes).await?,
             Pull::More => {}
         }
-        pause_after_key(host, id).await;
+        pause_after_key(core, id).await;
     }
 }
 
@@ -112,11 +113,11 @@ async fn finish(mut file: Writer, mut last: Vec<u8>) -> io::Result<()> {
 }
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
-pub async fn pause_after_key(host: &RefCell<impl HasSnapshotter>, id: SnapshotId) {
-    let delay_us = host.borrow_mut().snapshotter().key_delay_us();
+pub async fn pause_after_key(core: &RefCell<Core>, id: SnapshotId) {
+    let delay_us = core.borrow_mut().snapshotter().key_delay_us();
     executor::yield_now().await;
     let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
-    while Instant::now() < until && host.borrow_mut().snapshotter().is_wanted(id) {
+    while Instant::now() < until && core.borrow_mut().snapshotter().is_wanted(id) {
         executor::sleep(PAUSE_STEP.min(until - Instant::now())).await;
     }
 }

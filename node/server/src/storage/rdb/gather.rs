@@ -17,16 +17,15 @@ use config::{durable, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
-use crate::cluster_node::ClusterEvents;
+use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::keyspace::{ChangeKeys, Data, delete_slots, remove_slots};
-use crate::process::env::{Env, HasEnv};
-use crate::propagation::Propagate;
-use crate::scheduler::{HasScheduler, Scheduler};
+use crate::keyspace::{Data, delete_slots, remove_slots};
+use crate::process::env::Env;
+use crate::scheduler::Scheduler;
 use crate::storage::rdb::dumps::{Dump, Holding};
 use crate::storage::rdb::files::write_and_rename;
-use crate::storage::rdb::load::{HasRdbReader, read_slots};
-use crate::storage::rdb::ownership::{HasOwnership, Ownership};
+use crate::storage::rdb::load::read_slots;
+use crate::storage::rdb::ownership::Ownership;
 use crate::storage::rdb::search::Search;
 use crate::storage::{Saves, Snapshotter, StagedLoad, is_in_process, rdb_file, slots_where, temporary_path};
 
@@ -52,8 +51,8 @@ impl Offers {
 }
 
 /// Waits until all cores have come to this step of their start.
-pub(in crate::storage) async fn wait_for_siblings(host: &RefCell<impl HasEnv>) {
-    let process = host.borrow().env().process().clone();
+pub(in crate::storage) async fn wait_for_siblings(core: &RefCell<Core>) {
+    let process = core.borrow().env.process().clone();
     let steps = &process.offers().steps;
     let all = (steps.fetch_add(1, Ordering::SeqCst) + 1).next_multiple_of(process.core_count());
     while steps.load(Ordering::SeqCst) < all {
@@ -70,15 +69,7 @@ view! {
         data: &'a mut Data,
         saves: &'a Saves,
     }
-    pub trait HasGatherer { fn gatherer(&mut self); }
-}
-
-/// What it takes to read slots from the files of siblings.
-pub trait GatherHost:
-    HasEnv + HasGatherer + HasOwnership + HasRdbReader + HasScheduler + ChangeKeys + Propagate
-{
-    /// Notes that the keys are no longer those of the loaded file, so that no replica may resume from its position.
-    fn forget_loaded_position(&mut self);
+    pub fn gatherer(&mut self);
 }
 
 /// What a core has exchanged with its siblings.
@@ -93,25 +84,22 @@ pub(in crate::storage) struct Gathered {
 
 /// After the core's own files are loaded: takes those of its slots that other files have newer. `author` is the
 /// node that has begun its AOF.
-pub(in crate::storage) async fn gather_slots(
-    host: &RefCell<impl GatherHost>,
-    author: Option<String>,
-) -> Gathered {
-    let is_adopted = author.is_some_and(|id| id != host.borrow_mut().gatherer().cluster.my_id().to_string());
-    let (own, offered) = host.borrow_mut().gatherer().offer_files(is_adopted);
-    wait_for_siblings(host).await;
-    let mut files = host.borrow_mut().gatherer().files_for(&own);
+pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Option<String>) -> Gathered {
+    let is_adopted = author.is_some_and(|id| id != core.borrow_mut().gatherer().cluster.my_id().to_string());
+    let (own, offered) = core.borrow_mut().gatherer().offer_files(is_adopted);
+    wait_for_siblings(core).await;
+    let mut files = core.borrow_mut().gatherer().files_for(&own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
-    let slots = host.borrow_mut().gatherer().cluster.myself().slots.clone();
+    let slots = core.borrow_mut().gatherer().cluster.myself().slots.clone();
     let (own_stamp, mut search, mut keys) = (own.stamp, Search::new(slots.clone(), own), 0);
     for file in &files {
         let wanted = search.wanted(&file.holding);
         if !wanted.is_empty() {
-            let staged = read_slots(host, &file.path, wanted.clone()).await;
+            let staged = read_slots(core, &file.path, wanted.clone()).await;
             let outdated = search.outdated(&file.holding, &wanted);
-            keys += add_keys(&mut *host.borrow_mut(), staged, file, &outdated, file.holding.stamp > 0);
+            keys += add_keys(&mut core.borrow_mut(), staged, file, &outdated, file.holding.stamp > 0);
         }
-        search.advance(&file.holding, &wanted, |slot| host.borrow().ownership().has_keys_in(slot));
+        search.advance(&file.holding, &wanted, |slot| core.borrow().ownership().has_keys_in(slot));
     }
     // The keys that MIGRATE had moved go back to the owner. If it has one of them too, its own is the right one.
     let commit = files.iter().map(|file| &file.holding.commit).find(|commit| !commit.is_empty());
@@ -120,53 +108,47 @@ pub(in crate::storage) async fn gather_slots(
     for file in files.iter().filter(|file| is_of_sibling(file.holding.stamp)) {
         let parts: SlotSet = file.holding.parts.iter().filter(|slot| slots.contains(*slot)).collect();
         if !parts.is_empty() {
-            let staged = read_slots(host, &file.path, parts).await;
-            keys += add_keys(&mut *host.borrow_mut(), staged, file, &SlotSet::default(), false);
+            let staged = read_slots(core, &file.path, parts).await;
+            keys += add_keys(&mut core.borrow_mut(), staged, file, &SlotSet::default(), false);
         }
     }
     Gathered { has_new_keys: keys > 0, is_adopted, offered }
 }
 
 /// Adds the keys that were read from `file`, in place of those in the `outdated` slots. Returns how many.
-fn add_keys(
-    host: &mut impl GatherHost,
-    staged: StagedLoad,
-    file: &Dump,
-    outdated: &SlotSet,
-    replaces: bool,
-) -> u64 {
+fn add_keys(core: &mut Core, staged: StagedLoad, file: &Dump, outdated: &SlotSet, replaces: bool) -> u64 {
     probe::mark(Mark::StartGathersSlots);
-    for (_, _, table) in remove_slots(host, outdated) {
-        host.data_mut().garbage_mut().push_slot(table);
+    for (_, _, table) in remove_slots(core, outdated) {
+        core.data.garbage_mut().push_slot(table);
     }
-    let keys = staged.add_to(host.data_mut(), replaces);
+    let keys = staged.add_to(&mut core.data, replaces);
     notice!("Loaded {keys} keys of this core's slots from {}", file.path.display());
-    host.data_mut().add_dirty(keys + 1);
-    host.forget_loaded_position();
+    core.data.add_dirty(keys + 1);
+    core.forget_loaded_position();
     keys
 }
 
 impl Gathered {
     /// Deletes the keys of the offered slots that siblings own, now that these have read them.
-    pub fn leave_out_given_slots(&self, host: &mut impl GatherHost) {
-        host.update_recording();
-        let Gatherer { cluster, .. } = host.gatherer();
+    pub fn leave_out_given_slots(&self, core: &mut Core) {
+        core.update_recording();
+        let Gatherer { cluster, .. } = core.gatherer();
         let is_given = |slot: &Slot| {
             cluster.myself().is_master() && !cluster.serves(*slot) && is_in_process(cluster, *slot)
         };
         let given = self.offered.iter().filter(is_given).collect();
-        delete_slots(host, &given);
+        delete_slots(core, &given);
     }
 }
 
 /// After loading, makes slots and keys agree: a master takes over slots that it has keys of and that no node serves,
 /// and leaves out the keys of other nodes' slots.
-pub fn reconcile_slots(host: &mut (impl HasGatherer + ClusterEvents)) {
-    let mut gatherer = host.gatherer();
+pub fn reconcile_slots(core: &mut Core) {
+    let mut gatherer = core.gatherer();
     gatherer.keep_aside(&gatherer.ownership().foreign_slots(), "of other nodes, and are left out");
     let with_keys = gatherer.data.keys().all_slots_with_keys().collect();
     gatherer.cluster.reconcile_keys(&with_keys, gatherer.env.bus_now());
-    host.apply_cluster_effects();
+    core.apply_cluster_effects();
 }
 
 impl Gatherer<'_> {

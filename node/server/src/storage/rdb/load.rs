@@ -14,13 +14,13 @@ use runtime::executor;
 use runtime::log::notice;
 use runtime::storage::{Reader, block_on};
 
+use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::fatal;
-use crate::scheduler::HasScheduler;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, KeyCounts, Progress};
 use crate::storage::staged_load::StagedLoad;
-use crate::storage::{InstallHost, LoadState, rdb_file, read_whole};
+use crate::storage::{LoadState, rdb_file, read_whole};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);
@@ -45,41 +45,33 @@ view! {
         data: &'a Data,
         loading: &'a mut LoadState,
     }
-    pub trait HasRdbReader { fn rdb_reader(&mut self); }
+    pub fn rdb_reader(&mut self);
 }
 
 /// Reads the keys of `slots` from the file at `path`. Ends the process if the file cannot be used.
-pub async fn read_slots(
-    host: &RefCell<impl HasRdbReader + HasScheduler>,
-    path: &Path,
-    slots: SlotSet,
-) -> StagedLoad {
-    let reading = read_file(host, path, Some(slots)).await;
+pub async fn read_slots(core: &RefCell<Core>, path: &Path, slots: SlotSet) -> StagedLoad {
+    let reading = read_file(core, path, Some(slots)).await;
     reading
         .unwrap_or_else(|| fatal(&format!("The file {} no longer exists. Exiting.", path.display())))
         .staged
 }
 
 /// Reads the keys of `slots`, or all, from the file at `path` if there is one. Ends the process if it cannot be used.
-pub async fn read_file(
-    host: &RefCell<impl HasRdbReader + HasScheduler>,
-    path: &Path,
-    slots: Option<SlotSet>,
-) -> Option<FileLoad> {
+pub async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>) -> Option<FileLoad> {
     let mut reading =
-        FileLoad::open(host.borrow_mut().rdb_reader(), path).unwrap_or_else(|why| fatal(&why))?;
+        FileLoad::open(core.borrow_mut().rdb_reader(), path).unwrap_or_else(|why| fatal(&why))?;
     if let Some(slots) = slots {
         reading.staged.restrict_to(slots);
     }
     loop {
-        let progress = reading.step(host.borrow_mut().rdb_reader(), SLICE);
+        let progress = reading.step(core.borrow_mut().rdb_reader(), SLICE);
         match progress.unwrap_or_else(|why| fatal(&why)) {
             Progress::Complete => return Some(reading),
             Progress::NeedsInput => {
                 let bytes = reading.read().await.unwrap_or_else(|why| fatal(&why));
-                host.borrow_mut().rdb_reader().loading.advance(bytes);
+                core.borrow_mut().rdb_reader().loading.advance(bytes);
             }
-            Progress::More => host.borrow_mut().scheduler_mut().keep_awake(),
+            Progress::More => core.borrow_mut().scheduler.keep_awake(),
         }
         executor::yield_now().await;
     }
@@ -137,9 +129,9 @@ impl FileLoad {
     }
 
     /// Moves the keys of the complete file into the core.
-    pub fn install(self, host: &mut impl InstallHost, present: ExistingKeys) -> Result<(), String> {
+    pub fn install(self, core: &mut Core, present: ExistingKeys) -> Result<(), String> {
         let name = self.name;
-        let counts = self.staged.install(host, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
+        let counts = self.staged.install(core, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
         let KeyCounts { loaded, expired, empty } = counts;
         match empty {
             0 => notice!("Done loading RDB, keys loaded: {loaded}, keys expired: {expired}."),
@@ -156,24 +148,21 @@ impl FileLoad {
 ///
 /// # Errors
 /// One sentence for the log. The old keys are still there then.
-pub fn reload_rdb_file(
-    host: &mut (impl InstallHost + HasRdbReader),
-    present: ExistingKeys,
-) -> Result<(), String> {
-    let loaded = load_blocking(host, present);
-    host.loading_mut().end();
+pub fn reload_rdb_file(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
+    let loaded = load_blocking(core, present);
+    core.loading.end();
     loaded
 }
 
-fn load_blocking(host: &mut (impl InstallHost + HasRdbReader), present: ExistingKeys) -> Result<(), String> {
-    let path = rdb_file(host.env());
+fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
+    let path = rdb_file(&core.env);
     let mut reading =
-        FileLoad::open(host.rdb_reader(), &path)?.ok_or(format!("There is no file {}", path.display()))?;
-    while reading.step(host.rdb_reader(), Duration::MAX)? == Progress::NeedsInput {
+        FileLoad::open(core.rdb_reader(), &path)?.ok_or(format!("There is no file {}", path.display()))?;
+    while reading.step(core.rdb_reader(), Duration::MAX)? == Progress::NeedsInput {
         block_on(reading.read())?;
     }
-    host.data_mut().before_reload();
-    reading.install(host, present)?;
-    host.data_mut().clear_dirty();
+    core.data.before_reload();
+    reading.install(core, present)?;
+    core.data.clear_dirty();
     Ok(())
 }

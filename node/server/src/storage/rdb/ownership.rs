@@ -59,7 +59,7 @@ view! {
         cluster: &'a Cluster,
         data: &'a Data,
     }
-    pub trait HasOwnership { fn ownership(&self); }
+    pub fn ownership(&self);
 }
 
 impl Ownership<'_> {
@@ -124,7 +124,7 @@ view! {
         saves: &'a mut Saves,
         aof: &'a mut Aof,
     }
-    pub trait HasSlotFiles { fn slot_files(&mut self); }
+    pub fn slot_files(&mut self);
 }
 
 impl SlotFiles<'_> {

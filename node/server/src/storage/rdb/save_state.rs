@@ -59,8 +59,6 @@ pub(super) struct Running {
     pub(super) is_requested: bool,
 }
 
-part!(pub trait HasSaves { fn saves / saves_mut -> Saves });
-
 impl Saves {
     /// The state at startup. Like Redis, it counts the start as the last save.
     pub fn new(now_s: u64) -> Saves {

@@ -26,7 +26,7 @@ view! {
         saves: &'a mut Saves,
         aof: &'a Aof,
     }
-    pub trait HasSaver { fn saver(&mut self); }
+    pub fn saver(&mut self);
 }
 
 impl Saver<'_> {

@@ -13,27 +13,24 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use base::Slot;
 use base::probe::{self, Mark};
-use cluster::{Cluster, SlotSet};
+use cluster::Cluster;
 use commands::Error;
 use futures_lite::future;
 use runtime::executor;
 use runtime::log::notice;
 
-use crate::coordinator::Coordinate;
+use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::mesh::sized_message::Parcel;
 use crate::process::env::Env;
 use crate::process::folders;
-use crate::scheduler::tasks::Spawn;
 use crate::storage::rdb::commit::{Part, Plan, SaveOutcome};
 use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
-use crate::storage::rdb::ownership::{Claim, HasOwnership, resolve_claims};
+use crate::storage::rdb::ownership::{Claim, resolve_claims};
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL, Running};
-use crate::storage::rdb::saver::HasSaver;
-use crate::storage::{HasSaves, HasSnapshotter, slots_where};
+use crate::storage::slots_where;
 
 /// The time between two looks at how the other cores are getting on.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -42,24 +39,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const FAILED: Error = Error::new("ERR");
 
 const IN_TRANSACTION: Error = Error::new("ERR The data cannot be saved inside this transaction");
-
-/// What it takes to save. The file also says what replication and migration know about its keys.
-pub trait SaveHost: Coordinate + HasOwnership + HasSaver + HasSaves + HasSnapshotter + Spawn {
-    /// The auxiliary fields with the position in the replication stream.
-    fn saved_replication_fields(&self) -> Vec<(&'static str, Vec<u8>)>;
-
-    /// The slots whose keys an atomic migration is copying to this core.
-    fn slots_copied_in(&self) -> SlotSet;
-
-    /// Whether an atomic migration is sending the keys of `slot` away.
-    fn is_slot_copied_out(&self, slot: Slot) -> bool;
-
-    /// Whether a shutdown has begun to store the data of this core for the last time.
-    fn stores_for_shutdown(&self) -> bool;
-
-    /// Has `cores` take the slots that are on their way to them, so that each slot is on one core.
-    fn settle_slots_for_save(&mut self, cores: &[u16]);
-}
 
 /// The cores that write a new file even if they have not changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,17 +65,17 @@ struct Report {
 ///
 /// # Errors
 /// A background save is in progress for a core in `scope`, a script is, or a file cannot be written.
-pub fn save_now(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
-    with_all_cores(host, |host| check_may_begin(host, scope).and_then(|()| save_blocking(host, scope)))
+pub fn save_now(core: &mut Core, scope: Scope) -> Result<(), Error> {
+    with_all_cores(core, |core| check_may_begin(core, scope).and_then(|()| save_blocking(core, scope)))
 }
 
 /// The same, but it takes the place of any background save: for shutdown, imports and DEBUG RELOAD.
 ///
 /// # Errors
 /// A script is in progress, or a file cannot be written.
-pub fn save_despite_running(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
-    with_all_cores(host, |host| {
-        check_may_begin(host, Scope::Changed).and_then(|()| save_blocking(host, scope))
+pub fn save_despite_running(core: &mut Core, scope: Scope) -> Result<(), Error> {
+    with_all_cores(core, |core| {
+        check_may_begin(core, Scope::Changed).and_then(|()| save_blocking(core, scope))
     })
 }
 
@@ -104,25 +83,25 @@ pub fn save_despite_running(host: &mut impl SaveHost, scope: Scope) -> Result<()
 ///
 /// # Errors
 /// A background save is in progress for a core in `scope`, or a script is.
-pub fn begin_requested_save(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
-    with_all_cores(host, |host| {
-        check_may_begin(host, scope).map(|()| begin_background_save(host, scope, true))
+pub fn begin_requested_save(core: &mut Core, scope: Scope) -> Result<(), Error> {
+    with_all_cores(core, |core| {
+        check_may_begin(core, scope).map(|()| begin_background_save(core, scope, true))
     })
 }
 
 /// Begins a background save if this core has reached a save point, or has scheduled one.
-pub fn save_if_due(host: &mut impl SaveHost) {
+pub fn save_if_due(core: &mut Core) {
     let is_running = |env: &Env| env.process().commits().is_running();
-    if host.stores_for_shutdown() || is_running(host.env()) || !host.saver().is_due() {
+    if core.stores_for_shutdown() || is_running(&core.env) || !core.saver().is_due() {
         return;
     }
     // If that is not possible now, the save is still due the next time.
-    let _ = with_all_cores(host, |host| {
-        check_may_begin(host, Scope::Changed)?;
-        let is_ending = host.on_cores(&host.all_cores(), |host| host.stores_for_shutdown()).contains(&true);
-        if !is_ending && !is_running(host.env()) {
-            let is_requested = !host.saves().is_scheduled();
-            begin_background_save(host, Scope::Core, is_requested);
+    let _ = with_all_cores(core, |core| {
+        check_may_begin(core, Scope::Changed)?;
+        let is_ending = core.on_cores(&core.all_cores(), |core| core.stores_for_shutdown()).contains(&true);
+        if !is_ending && !is_running(&core.env) {
+            let is_requested = !core.saves.is_scheduled();
+            begin_background_save(core, Scope::Core, is_requested);
         }
         Ok(())
     });
@@ -132,14 +111,14 @@ pub fn save_if_due(host: &mut impl SaveHost) {
 ///
 /// # Errors
 /// There is neither.
-pub fn cancel_save(host: &mut impl SaveHost, scope: Scope) -> Result<&'static str, Error> {
+pub fn cancel_save(core: &mut Core, scope: Scope) -> Result<&'static str, Error> {
     let was_scheduled = match scope {
-        Scope::Process => with_all_cores(host, |host| {
-            Ok(host.on_cores(&host.all_cores(), |host| host.saves_mut().unschedule()).contains(&true))
+        Scope::Process => with_all_cores(core, |core| {
+            Ok(core.on_cores(&core.all_cores(), |core| core.saves.unschedule()).contains(&true))
         })?,
-        _ => host.saves_mut().unschedule(),
+        _ => core.saves.unschedule(),
     };
-    match host.env().process().commits().cancel() {
+    match core.env.process().commits().cancel() {
         true => Ok("Background saving cancelled"),
         false if was_scheduled => Ok("Scheduled background saving cancelled"),
         false => Err(NOTHING_TO_CANCEL),
@@ -147,20 +126,17 @@ pub fn cancel_save(host: &mut impl SaveHost, scope: Scope) -> Result<&'static st
 }
 
 /// Runs `work` in a cross-core transaction: the one that is open, or one of its own.
-fn with_all_cores<H: SaveHost, T>(
-    host: &mut H,
-    work: impl FnOnce(&mut H) -> Result<T, Error>,
-) -> Result<T, Error> {
-    let coordinator = host.coordinator();
-    if coordinator.is_open() && (coordinator.has_all() || host.env().process().core_count() == 1) {
-        return work(host);
+fn with_all_cores<T>(core: &mut Core, work: impl FnOnce(&mut Core) -> Result<T, Error>) -> Result<T, Error> {
+    let coordinator = &core.coordinator;
+    if coordinator.is_open() && (coordinator.has_all() || core.env.process().core_count() == 1) {
+        return work(core);
     }
     if coordinator.in_transaction() {
         return Err(IN_TRANSACTION);
     }
-    host.begin_cross_core(true)?;
-    let result = work(host);
-    host.end_cross_core(false);
+    core.begin_cross_core(true)?;
+    let result = work(core);
+    core.end_cross_core(false);
     result
 }
 
@@ -168,13 +144,13 @@ fn is_in_scope(scope: Scope, coordinator: u16, core: u16) -> bool {
     scope == Scope::Process || scope == Scope::Core && core == coordinator
 }
 
-fn check_may_begin(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
-    let coordinator = host.env().index();
-    let errors = host.on_cores(&host.all_cores(), |host| {
-        host.saver().end_if_over();
-        let is_saving = host.saves().is_requested() && is_in_scope(scope, coordinator, host.env().index());
+fn check_may_begin(core: &mut Core, scope: Scope) -> Result<(), Error> {
+    let coordinator = core.env.index();
+    let errors = core.on_cores(&core.all_cores(), |core| {
+        core.saver().end_if_over();
+        let is_saving = core.saves.is_requested() && is_in_scope(scope, coordinator, core.env.index());
         // A suspended script is half a transaction. One that began after a shutdown has paused writes only reads.
-        let busy = || host.busy_script_error().filter(|_| !host.stores_for_shutdown());
+        let busy = || core.busy_script_error().filter(|_| !core.stores_for_shutdown());
         Parcel::new(|| busy().or(is_saving.then_some(IN_PROGRESS)))
     });
     let errors: Vec<_> = errors.into_iter().map(Parcel::open).collect();
@@ -182,22 +158,22 @@ fn check_may_begin(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> 
 }
 
 /// Ends the save in progress, and decides what the next one writes. Returns it with the report of each core.
-fn plan(host: &mut impl SaveHost, scope: Scope) -> (Plan, Vec<Report>) {
-    let (cores, coordinator, process) = (host.all_cores(), host.env().index(), host.env().process().clone());
+fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
+    let (cores, coordinator, process) = (core.all_cores(), core.env.index(), core.env.process().clone());
     process.commits().cancel_and_wait();
-    host.settle_slots_for_save(&cores);
-    let reports = host.on_cores(&cores, |host| {
-        let is_requested = host.saver().end_if_over();
-        let is_forced = is_requested || is_in_scope(scope, coordinator, host.env().index());
-        let current = if is_forced { None } else { host.saver().current_file() };
-        let claim = host.ownership().claim(host.slots_copied_in(), |slot| host.is_slot_copied_out(slot));
+    core.settle_slots_for_save(&cores);
+    let reports = core.on_cores(&cores, |core| {
+        let is_requested = core.saver().end_if_over();
+        let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
+        let current = if is_forced { None } else { core.saver().current_file() };
+        let claim = core.ownership().claim(core.slots_copied_in(), |slot| core.is_slot_copied_out(slot));
         Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
     });
     let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
     let mut claims: Vec<Claim> = reports.iter().map(|report| report.claim.clone()).collect();
     resolve_claims(&mut claims);
     reports.iter_mut().zip(claims).for_each(|(report, claim)| report.claim = claim);
-    let saver = host.saver();
+    let saver = core.saver();
     (plan_files(saver.env(), saver.cluster(), &reports), reports)
 }
 
@@ -239,40 +215,35 @@ fn plan_files(env: &Env, cluster: &Cluster, reports: &[Report]) -> Plan {
 }
 
 /// Begins the snapshot of this core, and returns it with the file to write. `None` if the old file stays.
-fn begin_snapshot<'a>(
-    host: &mut impl SaveHost,
-    plan: &'a Plan,
-    reports: &[Report],
-) -> Option<(SnapshotId, &'a Path)> {
-    let index = usize::from(host.env().index());
+fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Option<(SnapshotId, &'a Path)> {
+    let index = usize::from(core.env.index());
     let (Part { holding, temporary, .. }, claim) = (&plan.parts[index], &reports[index].claim);
     let Some(temporary) = temporary else {
         probe::mark(Mark::SaveSkipsCore);
         return None;
     };
-    host.saves_mut().unschedule();
-    let mut aux = host.saved_replication_fields();
+    core.saves.unschedule();
+    let mut aux = core.saved_replication_fields();
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
     let slots = Some(slots_where(|slot| !claim.arriving.contains(slot) && !claim.taken.contains(slot)));
-    let functions = host.saver().functions();
+    let functions = core.saver().functions();
     Some((
-        host.snapshotter().begin(SnapshotOptions { slots, aux, functions, on_flush: OnFlush::Cancel }),
+        core.snapshotter().begin(SnapshotOptions { slots, aux, functions, on_flush: OnFlush::Cancel }),
         temporary,
     ))
 }
 
-fn save_blocking(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
-    let ((plan, reports), cores, process) =
-        (plan(host, scope), host.all_cores(), host.env().process().clone());
+fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
+    let ((plan, reports), cores, process) = (plan(core, scope), core.all_cores(), core.env.process().clone());
     if plan.parts.iter().all(|part| part.temporary.is_none()) {
         return Ok(());
     }
     let commits = process.commits();
     commits.begin(&plan);
-    let were_scheduled = host.on_cores(&cores, |host| {
-        let was_scheduled = host.saves().is_scheduled();
-        if let Some((id, temporary)) = begin_snapshot(host, &plan, &reports) {
-            match files::write_blocking(&mut host.snapshotter(), id, temporary) {
+    let were_scheduled = core.on_cores(&cores, |core| {
+        let was_scheduled = core.saves.is_scheduled();
+        if let Some((id, temporary)) = begin_snapshot(core, &plan, &reports) {
+            match files::write_blocking(&mut core.snapshotter(), id, temporary) {
                 Ok(()) => _ = commits.note_written(plan.id),
                 Err(_) => commits.abandon(plan.id, SaveOutcome::Failed),
             }
@@ -281,68 +252,56 @@ fn save_blocking(host: &mut impl SaveHost, scope: Scope) -> Result<(), Error> {
     });
     commits.commit(plan.id);
     let is_saved = commits.outcome(plan.id) == Some(SaveOutcome::Saved);
-    host.on_cores(&cores, |host| {
-        let index = usize::from(host.env().index());
+    core.on_cores(&cores, |core| {
+        let index = usize::from(core.env.index());
         let Part { holding, temporary: Some(temporary), .. } = &plan.parts[index] else { return };
         if is_saved {
-            let dirty = host.data().dirty();
-            return host.saver().note_save(dirty, holding.stamp);
+            let dirty = core.data.dirty();
+            return core.saver().note_save(dirty, holding.stamp);
         }
         if commits.leaves_files(plan.id) {
             // It may not exist.
             let _ = fs::remove_file(temporary);
         }
         if were_scheduled[index] || reports[index].is_requested {
-            host.saves_mut().schedule();
+            core.saves.schedule();
         }
     });
     if is_saved { Ok(()) } else { Err(FAILED) }
 }
 
 /// Begins a background save. If it `is_requested`, the cores in `scope` refuse another until it has ended.
-fn begin_background_save(host: &mut impl SaveHost, scope: Scope, is_requested: bool) {
-    let ((plan, reports), coordinator) = (plan(host, scope), host.env().index());
-    host.env().process().commits().begin(&plan);
-    host.on_cores(&host.all_cores(), |host| {
-        let Some((snapshot, temporary)) = begin_snapshot(host, &plan, &reports) else { return };
-        let (index, commit, temporary) = (host.env().index(), plan.id, temporary.to_owned());
-        let (dirty, stamp) = (host.data().dirty(), plan.parts[usize::from(index)].holding.stamp);
+fn begin_background_save(core: &mut Core, scope: Scope, is_requested: bool) {
+    let ((plan, reports), coordinator) = (plan(core, scope), core.env.index());
+    core.env.process().commits().begin(&plan);
+    core.on_cores(&core.all_cores(), |core| {
+        let Some((snapshot, temporary)) = begin_snapshot(core, &plan, &reports) else { return };
+        let (index, commit, temporary) = (core.env.index(), plan.id, temporary.to_owned());
+        let (dirty, stamp) = (core.data.dirty(), plan.parts[usize::from(index)].holding.stamp);
         let is_requested = is_requested && is_in_scope(scope, coordinator, index)
             || reports[usize::from(index)].is_requested;
-        host.saves_mut().begin(Running {
-            snapshot,
-            commit,
-            stamp,
-            started: Instant::now(),
-            dirty,
-            is_requested,
-        });
+        core.saves.begin(Running { snapshot, commit, stamp, started: Instant::now(), dirty, is_requested });
         notice!("Background saving started by pid {}", std::process::id());
-        host.spawn(move |host| save_in_background(host, commit, snapshot, temporary));
+        core.spawn(move |core| save_in_background(core, commit, snapshot, temporary));
     });
 }
 
-async fn save_in_background(
-    host: Rc<RefCell<impl SaveHost>>,
-    commit: u64,
-    snapshot: SnapshotId,
-    temporary: PathBuf,
-) {
-    let process = host.borrow().env().process().clone();
+async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: SnapshotId, temporary: PathBuf) {
+    let process = core.borrow().env.process().clone();
     let (commits, incremental) =
-        (process.commits(), host.borrow().env().config().persistence.rdb_save_incremental_fsync);
+        (process.commits(), core.borrow().env.config().persistence.rdb_save_incremental_fsync);
     let end = async || {
         while commits.outcome(commit).is_none() {
-            if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
+            if !core.borrow_mut().snapshotter().is_wanted(snapshot) {
                 commits.abandon(commit, SaveOutcome::Flushed);
             }
             executor::sleep(POLL_INTERVAL).await;
         }
         Err(WriteError::Cancelled)
     };
-    match future::or(end(), files::write_temporary(&host, snapshot, &temporary, incremental)).await {
+    match future::or(end(), files::write_temporary(&core, snapshot, &temporary, incremental)).await {
         Ok(()) if commits.note_written(commit) => {
-            if !host.borrow_mut().snapshotter().is_wanted(snapshot) {
+            if !core.borrow_mut().snapshotter().is_wanted(snapshot) {
                 commits.abandon(commit, SaveOutcome::Flushed);
             }
             let process = process.clone();
@@ -356,5 +315,5 @@ async fn save_in_background(
         // It may not exist.
         let _ = executor::remove(&temporary).await;
     }
-    host.borrow_mut().saver().end_if_over();
+    core.borrow_mut().saver().end_if_over();
 }

@@ -10,8 +10,9 @@ use commands::{Args, CommandResult, Error};
 use resp::{Reply, parse_integer};
 
 use crate::client::call::Call;
+use crate::core::Core;
+use crate::telemetry::Telemetry;
 use crate::telemetry::commandlog::{Entry, LogReason};
-use crate::telemetry::{HasTelemetry, Telemetry};
 
 const BAD_TYPE: Error =
     Error::new("ERR type should be one of the following: slow, large-request, large-reply");
@@ -81,9 +82,9 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 }
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
-pub fn reset(host: &mut impl HasTelemetry, call: &mut Call<'_>) -> CommandResult {
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let reason = log_of(call.kind, call.args)?;
-    host.telemetry_mut().commandlog.clear(reason);
+    core.telemetry.commandlog.clear(reason);
     call.client.reply_mut().ok();
     Ok(())
 }

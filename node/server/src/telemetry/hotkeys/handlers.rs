@@ -9,6 +9,7 @@ use resp::parse_integer;
 
 use crate::client::call::Call;
 use crate::cluster_node::route::core_of_node;
+use crate::core::Core;
 use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
@@ -60,19 +61,19 @@ view! {
         mesh: &'a mut Mesh,
         cluster: &'a Cluster,
     }
-    pub trait HasHotKeyTracker { fn hot_key_tracker(&mut self); }
+    pub fn hot_key_tracker(&mut self);
 }
 
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot ...]
-pub fn start(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
-    start_tracking(host, call.args, false)?;
+pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    start_tracking(core, call.args, false)?;
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// Starts tracking on this core, or on all cores of the process. If it is refused, no core starts.
-pub fn start_tracking(host: &mut impl HasHotKeyTracker, args: &Args<'_>, of_process: bool) -> CommandResult {
-    let HotKeyTracker { env, telemetry, mesh, cluster } = host.hot_key_tracker();
+pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> CommandResult {
+    let HotKeyTracker { env, telemetry, mesh, cluster } = core.hot_key_tracker();
     let options = parse(args)?;
     let foreign =
         options.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
@@ -101,8 +102,8 @@ fn serves(cluster: &Cluster, slot: Slot, of_process: bool) -> bool {
 }
 
 /// HOTKEYS STOP
-pub fn stop(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
-    let HotKeyTracker { env, telemetry, .. } = host.hot_key_tracker();
+pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let HotKeyTracker { env, telemetry, .. } = core.hot_key_tracker();
     match telemetry.hotkeys.is_on() {
         true => {
             telemetry.stop_hot_keys(env);
@@ -114,8 +115,8 @@ pub fn stop(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandRes
 }
 
 /// HOTKEYS RESET
-pub fn reset(host: &mut impl HasHotKeyTracker, call: &mut Call<'_>) -> CommandResult {
-    let HotKeyTracker { env, telemetry, .. } = host.hot_key_tracker();
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let HotKeyTracker { env, telemetry, .. } = core.hot_key_tracker();
     // Across the process either all cores refuse or none.
     if telemetry.hotkeys.is_on() || call.part.is_some() && env.process().tracks_keys() {
         return Err(NOT_STOPPED);

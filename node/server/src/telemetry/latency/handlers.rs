@@ -9,9 +9,10 @@ use hdrhistogram::Histogram;
 use resp::Reply;
 
 use crate::client::call::Call;
+use crate::core::Core;
+use crate::telemetry::Telemetry;
 use crate::telemetry::latency::{Latency, Sample, Series};
 use crate::telemetry::stats::ByCommand;
-use crate::telemetry::{HasTelemetry, Telemetry};
 
 /// The events of this core, for LATENCY LATEST, HISTORY, GRAPH and DOCTOR.
 pub fn events(telemetry: &Telemetry) -> Latency {
@@ -45,10 +46,10 @@ pub fn history(latency: &Latency, args: &Args<'_>, reply: &mut Reply) {
 
 /// LATENCY RESET [event ...]: replies the number of events that were reset. A part of it replies their names instead,
 /// because several cores may have the same event and it must count once.
-pub fn reset(host: &mut impl HasTelemetry, call: &mut Call<'_>) -> CommandResult {
+pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let named = &call.args[2..];
     let is_named = |event: &str| named.iter().any(|name| name.eq_ignore_ascii_case(event.as_bytes()));
-    let gone = host.telemetry_mut().latency.reset_events(|event| named.is_empty() || is_named(event));
+    let gone = core.telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
     let reply = call.client.reply_mut();
     if call.part.is_some() {
         reply.array(gone.len());

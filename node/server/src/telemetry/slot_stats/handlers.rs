@@ -44,7 +44,7 @@ view! {
         cluster: &'a Cluster,
         data: &'a Data,
     }
-    pub trait HasSlotReader { fn slot_reader(&self); }
+    pub fn slot_reader(&self);
 }
 
 /// The parsed arguments.
