@@ -3,9 +3,6 @@
 //! Each module is one subject. `core` owns their state and runs the event loop, and `exec` takes a request through
 //! them. ARCHITECTURE.md lists the subjects in their order, and `view` explains how they borrow state.
 
-#[macro_use]
-mod view;
-
 mod admin;
 mod blocking;
 mod client;

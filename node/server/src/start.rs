@@ -265,8 +265,10 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
     let loaded = storage::load_data(&core).await;
     let (is_last, imports) = {
         let core = &mut *core.borrow_mut();
-        core.key_reader().check_loaded_databases().unwrap_or_else(|sentence| fatal(&sentence));
-        Core::update_recording(core);
+        core.data
+            .check_loaded_databases(&core.env, &core.cluster)
+            .unwrap_or_else(|sentence| fatal(&sentence));
+        core.update_recording();
         let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
         if imports || awaits_functions(core, loaded.had_files) {
             core.loading.begin(core.env.now_ms(), 0)

@@ -8,7 +8,6 @@
 
 use std::path::Path;
 
-use cluster::Cluster;
 use commands::{CommandResult, Error, Origin, error};
 use config::durable::write_atomically;
 use config::{self, Change, Config, Disk, Files, SetContext, SetError, is_per_core_port};
@@ -18,36 +17,12 @@ use runtime::log::{notice, warning};
 use crate::client::call::Call;
 use crate::client::handlers::acl::set_default_password;
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::mesh::message::Message;
 use crate::process::Process;
 use crate::process::env::Env;
 use crate::process::settings::nth_port;
-use crate::scripts::Scripting;
-use crate::storage::{Aof, LoadState, folders};
-use crate::telemetry::Telemetry;
+use crate::storage::{Aof, folders};
 use crate::{process, tls};
-
-view! {
-    /// Reads the state on which a change of the configuration depends.
-    pub struct ConfigChecker<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        loading: &'a LoadState,
-    }
-    pub fn config_checker(&self);
-}
-
-view! {
-    /// Resets the statistics that CONFIG RESETSTAT covers.
-    pub struct Statistics<'a> {
-        telemetry: &'a mut Telemetry,
-        cluster: &'a mut Cluster,
-        data: &'a mut Data,
-        scripting: &'a mut Scripting,
-    }
-    pub fn statistics(&mut self);
-}
 
 /// CONFIG GET pattern [pattern ...]
 pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
@@ -116,7 +91,7 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
     let protected = core.env.config().security.enable_protected_configs;
     let protected_allowed = call.client.is_allowed(protected);
-    let context = SetContext { protected_allowed, loading: core.config_checker().loading.is_loading() };
+    let context = SetContext { protected_allowed, loading: core.loading.is_loading() };
     let process = core.env.process().clone();
     let mut new_password = false;
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
@@ -124,7 +99,7 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         let switches_log = change.changed.contains(&"appendonly");
         check_files_can_change(&process, &change).map_err(refused)?;
         new_password = change.changed.contains(&"requirepass");
-        let config = apply(&core.config_checker(), newest, change).map_err(refused)?;
+        let config = apply(core, newest, change).map_err(refused)?;
         if switches_log {
             let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
             core.switch_aof(config.persistence.appendonly).map_err(failed)?;
@@ -170,8 +145,8 @@ fn refused(error: SetError) -> Error {
 }
 
 /// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners.
-fn apply(checker: &ConfigChecker<'_>, old: &Config, change: Change) -> Result<Config, SetError> {
-    let process = checker.env.process();
+fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> {
+    let process = core.env.process();
     let Change { mut config, changed, named } = change;
     if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
         config
@@ -191,7 +166,7 @@ fn apply(checker: &ConfigChecker<'_>, old: &Config, change: Change) -> Result<Co
         let failed = |reason: String| SetError::Failed((*name).to_owned(), reason);
         match *name {
             "maxclients" => {
-                let nodes = checker.cluster.nodes().count();
+                let nodes = core.cluster.nodes().count();
                 process::descriptors::make_room(config.limits.maxclients, process.core_count(), nodes);
             }
             "dir" => {
@@ -272,7 +247,7 @@ fn rewrite_file(process: &Process, call: &mut Call<'_>, force_all: bool) -> Comm
 
 /// CONFIG RESETSTAT
 pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let Statistics { telemetry, cluster, data, scripting } = core.statistics();
+    let Core { telemetry, cluster, data, scripting, .. } = core;
     telemetry.reset_statistics();
     data.garbage_mut().reset_freed();
     cluster.reset_stats();

@@ -23,6 +23,7 @@ use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
 use crate::telemetry::latency::Latency;
+use crate::telemetry::slot_stats::handlers::hot_keys;
 use crate::telemetry::stats::{ByCommand, merge_commands};
 use crate::telemetry::{Fields, commandlog, latency, slot_stats};
 
@@ -93,19 +94,17 @@ impl CoreReport {
         Ok(match command {
             ServerCommand::AclLog => CoreReport::AclLog(log_entries(core, args)?),
             ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
-            ServerCommand::ClusterSlotStats => {
-                CoreReport::Slots(slot_stats::handlers::collect(&core.slot_reader(), args)?)
-            }
+            ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::handlers::collect(core, args)?),
             ServerCommand::Debug => CoreReport::Digests(digest::digests(&core.data, db, args)),
             ServerCommand::FunctionStats => CoreReport::Functions(core.function_stats()?),
-            ServerCommand::HotkeysGet => CoreReport::HotKeys(core.slot_reader().hot_keys()),
+            ServerCommand::HotkeysGet => CoreReport::HotKeys(hot_keys(core)),
             ServerCommand::HotkeysStart => CoreReport::Started,
             ServerCommand::Info => CoreReport::Info(Info::collect(core, args, client, of_process)),
             ServerCommand::LatencyHistogram => {
                 CoreReport::RunTimes(latency::handlers::run_times(telemetry, args))
             }
             ServerCommand::MemoryDoctor => CoreReport::Memory(memory().symptoms()),
-            ServerCommand::MemoryStats => CoreReport::Memory(memory().stats(core.keyspace_info().keys())),
+            ServerCommand::MemoryStats => CoreReport::Memory(memory().stats(core.data.key_count())),
             ServerCommand::CommandlogGet | ServerCommand::SlowlogGet => {
                 CoreReport::CommandLog(commandlog::handlers::entries(telemetry, command, args)?)
             }

@@ -6,12 +6,9 @@ use runtime::clock;
 use runtime::log::notice;
 
 use crate::client::call::Call;
-use crate::coordinator::Coordinator;
 use crate::core::Core;
 use crate::process::REDIS_VERSION;
-use crate::process::env::Env;
-use crate::scripts::Scripting;
-use crate::shutdown::{self, CoreShutdown};
+use crate::shutdown::{self};
 
 /// The options of SHUTDOWN, except ABORT.
 const SHUTDOWN_WORDS: &[(&str, u32)] = &[
@@ -22,17 +19,6 @@ const SHUTDOWN_WORDS: &[(&str, u32)] = &[
     ("safe", SAFE),
     ("failover", FAILOVER),
 ];
-
-view! {
-    /// Asks for a shutdown, unless a suspended script forbids it.
-    pub struct ShutdownRequester<'a> {
-        env: &'a Env,
-        coordinator: &'a Coordinator,
-        scripting: &'a Scripting,
-        shutdown: &'a mut CoreShutdown,
-    }
-    pub fn shutdown_requester(&mut self);
-}
 
 /// TIME: unix seconds and microseconds.
 pub fn time(core: &Core, call: &mut Call<'_>) -> CommandResult {
@@ -45,7 +31,7 @@ pub fn time(core: &Core, call: &mut Call<'_>) -> CommandResult {
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]
 pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let ShutdownRequester { env, coordinator, scripting, shutdown } = core.shutdown_requester();
+    let Core { env, coordinator, scripting, shutdown, .. } = core;
     let words = &call.args[1..];
     let given = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let known = |word: &&[u8]| {

@@ -3,23 +3,15 @@
 use crate::blocking::BlockedClients;
 use crate::telemetry::Fields;
 
-view! {
-    /// Reads the blocked clients.
-    pub struct BlockingInfo<'a> {
-        blocked: &'a BlockedClients,
-    }
-    pub fn blocking_info(&self);
-}
-
-impl BlockingInfo<'_> {
+impl BlockedClients {
     /// The number of those with a timeout.
     pub fn add_timeouts(&self, fields: &mut Fields) {
-        fields.sum("clients_in_timeout_table", self.blocked.timed_out(u64::MAX).len());
+        fields.sum("clients_in_timeout_table", self.timed_out(u64::MAX).len());
     }
 
     /// The numbers of keys that they wait for.
     pub fn add_keys(&self, fields: &mut Fields) {
-        fields.sum("total_blocking_keys", self.blocked.keys());
-        fields.sum("total_blocking_keys_on_nokey", self.blocked.keys_unblocked_by_deletion());
+        fields.sum("total_blocking_keys", self.keys());
+        fields.sum("total_blocking_keys_on_nokey", self.keys_unblocked_by_deletion());
     }
 }

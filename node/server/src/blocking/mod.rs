@@ -28,29 +28,10 @@ pub mod unblock;
 
 pub use claims::{Search, WaitClaim, begin_search, continue_search, first_existing};
 pub use clients::{Blocked, BlockedClients};
-use cluster::Cluster;
 pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
 pub use unblock::{WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
-
-use crate::client::Clients;
-use crate::mesh::Mesh;
-use crate::process::env::Env;
-use crate::telemetry::Telemetry;
-
-view! {
-    /// The blocked commands with their clients, which may be on other cores.
-    pub struct Waiters<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        blocked: &'a mut BlockedClients,
-    }
-    pub fn waiters(&mut self);
-}
 
 /// What slot migration does with a slot at this core.
 pub struct SlotTransfer {

@@ -9,7 +9,7 @@ use cluster::{NodeIndex, Owner};
 use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, Waiters, offload_restore, unblock};
+use crate::blocking::{Blocked, offload_restore, unblock};
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route::{Route, RouteFlags, blocked_client_error, core_of_node};
 use crate::core::Core;
@@ -21,7 +21,7 @@ const HOPS_MAX: u8 = 8;
 
 /// Removes the wait of an ingress client. For a client of this core, the command counts as forwarded from now on.
 pub fn take_ingress_wait(core: &mut Core, session: SessionId) -> Option<Blocked> {
-    let Waiters { env, clients, blocked, .. } = core.waiters();
+    let Core { env, clients, blocked, .. } = core;
     let context = &mut blocked.get_mut(session)?.context;
     if context.reply_seq.is_none() && session.core == env.index() {
         let client = clients.of_mut(session).filter(|client| client.is_ingress())?;
@@ -38,19 +38,19 @@ pub fn take_ingress_wait(core: &mut Core, session: SessionId) -> Option<Blocked>
 /// Sends a wait to `node`, if that is a sibling and the client is one of the ingress. Returns whether it did.
 pub(super) fn pass_wait(core: &mut Core, session: SessionId, node: NodeIndex) -> bool {
     let may_hop = core.blocked.get(session).is_some_and(|wait| wait.hops < HOPS_MAX);
-    let Some(core_index) = core_of_node(core.waiters().cluster, node).filter(|_| may_hop) else {
+    let Some(core_index) = core_of_node(&core.cluster, node).filter(|_| may_hop) else {
         return false;
     };
     let Some(wait) = take_ingress_wait(core, session) else { return false };
     probe::mark(Mark::BlockedClientFollowsSlot);
-    core.waiters().mesh.send_in_order(core_index, || Message::Wait(Box::new(wait.copied())));
+    core.mesh.send_in_order(core_index, || Message::Wait(Box::new(wait.copied())));
     true
 }
 
 /// Takes a wait from a sibling. Its keys may have been written, and its slot may have moved on, since it left.
 pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
     let (session, slot) = (wait.context.session, wait.slot);
-    let Waiters { cluster, blocked, .. } = core.waiters();
+    let Core { cluster, blocked, .. } = core;
     let has_arrived = cluster.migrating_to(slot).is_none()
         && (cluster.serves(slot) || cluster.importing_from(slot).is_some());
     wait.hops = if has_arrived { 0 } else { wait.hops + 1 };
@@ -66,7 +66,15 @@ pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
 /// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
 pub(super) fn follow_migrated_keys(core: &mut Core, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
     let Some(wait) = core.blocked.get(session) else { return false };
-    match core.key_reader().route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
+    match core.data.route(
+        &core.env,
+        &core.cluster,
+        wait.command,
+        args,
+        wait.context.db,
+        slot,
+        RouteFlags::default(),
+    ) {
         Route::Ask(node) => pass_wait(core, session, node),
         _ => false,
     }
@@ -77,13 +85,13 @@ pub fn confirm_wait(core: &mut Core, session: SessionId) {
     match core.blocked.get(session) {
         None => {}
         Some(_) if session.core == core.env.index() => end_unwanted_wait(core, session, session.core),
-        Some(_) => core.waiters().mesh.send(session.core, || Message::ConfirmWait(session)),
+        Some(_) => core.mesh.send(session.core, || Message::ConfirmWait(session)),
     }
 }
 
 /// Ends the wait at `core_index` of a client of this core, if the client has closed or was unblocked.
 pub fn end_unwanted_wait(core: &mut Core, session: SessionId, core_index: u16) {
-    let Waiters { env, mesh, clients, .. } = core.waiters();
+    let Core { env, mesh, clients, .. } = core;
     let open = clients.of(session).filter(|client| client.is_open());
     let Some(with_error) = open.map_or(Some(false), |client| client.unblocked_with_error()) else { return };
     match core_index == env.index() {
@@ -95,7 +103,7 @@ pub fn end_unwanted_wait(core: &mut Core, session: SessionId, core_index: u16) {
 /// After a change of the cluster: ends the waits that can never succeed, because the cluster is down or this core no
 /// longer serves the slot. Cross-core waits with such a key run again: they follow it, or fail.
 pub fn end_hopeless_waits(core: &mut Core) {
-    let Waiters { cluster, blocked, .. } = core.waiters();
+    let Core { cluster, blocked, .. } = core;
     let is_gone = |slot| !cluster.is_ok() || !cluster.serves(slot);
     if !blocked.waits_in_any(is_gone) {
         return;
@@ -103,14 +111,14 @@ pub fn end_hopeless_waits(core: &mut Core) {
     for (session, slot) in blocked.in_slots(is_gone) {
         end_wait_if_hopeless(core, session, slot);
     }
-    let Waiters { cluster, blocked, .. } = core.waiters();
+    let Core { cluster, blocked, .. } = core;
     blocked.retry_cross_core(|slot| !cluster.is_ok() || !cluster.serves(slot));
 }
 
 /// The same for one wait, unless it can go on at a sibling.
 fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
     let is_importing = core.slot_transfer(slot).is_importing;
-    let Waiters { clients, cluster, blocked, .. } = core.waiters();
+    let Core { clients, cluster, blocked, .. } = core;
     if is_importing && cluster.myself().is_master() {
         // Only the client that sends the slot can wait here, and it must finish.
         return;

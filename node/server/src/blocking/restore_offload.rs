@@ -82,9 +82,9 @@ fn finish_restore(core: &mut Core, session: SessionId, payload: &Bytes, decoded:
     // The session may be running another command by now. Its payload has another address, as this one is still
     // allocated.
     let is_same = |wait: &Blocked| wait.payload().is_some_and(|own| own.as_ptr() == payload.as_ptr());
-    if core.waiters().clients.of(session).is_some_and(Client::is_closed) {
+    if core.clients.of(session).is_some_and(Client::is_closed) {
         // The client may have stopped reading, so no other event would make the loop close it.
-        core.waiters().clients.queue_flush(session.index);
+        core.clients.queue_flush(session.index);
     } else if core.blocked.get(session).is_some_and(is_same) {
         rerun_or_redirect(core, session);
         core.serve_blocked();
@@ -94,18 +94,26 @@ fn finish_restore(core: &mut Core, session: SessionId, payload: &Bytes, decoded:
 
 /// Runs a blocked command again, unless its slot is served elsewhere by now.
 fn rerun_or_redirect(core: &mut Core, session: SessionId) {
-    let transport = core.waiters().clients.of(session).map(Client::transport).unwrap_or_default();
+    let transport = core.clients.of(session).map(Client::transport).unwrap_or_default();
     let Some(wait) = core.blocked.get(session) else { return };
     let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
     // The command would not be waiting without ASKING, if ASKING was needed.
     let route_flags = RouteFlags { asking: true, transport, ..RouteFlags::default() };
-    match core.key_reader().route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
+    match core.data.route(
+        &core.env,
+        &core.cluster,
+        wait.command,
+        &Args::new(&words),
+        wait.context.db,
+        slot,
+        route_flags,
+    ) {
         route if route == Route::Here || core.slot_transfer(slot).is_importing => {
             rerun_blocked(core, session)
         }
         Route::Node(node) | Route::Ask(node) if pass_wait(core, session, node) => {}
         route => {
-            let error = route::refusal(route, core.waiters().cluster, slot, transport);
+            let error = route::refusal(route, &core.cluster, slot, transport);
             cancel_blocked(core, session, Some(&error));
         }
     }

@@ -9,18 +9,20 @@ use smallvec::SmallVec;
 use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, WaitResult, Waiters, finish_blocked, offload_restore};
+use crate::blocking::{Blocked, WaitResult, finish_blocked, offload_restore};
+use crate::client::log_clients::set_log_client;
 use crate::client::permissions::permit_session;
 use crate::client::postponed::Postponed;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::keyspace::with_expired_keys;
 use crate::process::session::SessionId;
+use crate::tracking;
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
 /// keeps its place in the queue.
 pub fn block_client(core: &mut Core, session: SessionId, spent_ns: u64, new_wait: impl FnOnce() -> Blocked) {
-    let Waiters { telemetry, blocked, .. } = core.waiters();
+    let Core { telemetry, blocked, .. } = core;
     // A command that follows its slot can overtake the end of the client's last cross-core wait.
     if let Some(earlier) = blocked.get_mut(session).filter(|earlier| !earlier.is_copy()) {
         earlier.spent_ns += spent_ns;
@@ -114,30 +116,30 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
     }
     let mut reply = Reply::new(proto);
     let mark = reply.mark();
-    let Waiters { telemetry, clients, .. } = core.waiters();
+    let Core { telemetry, clients, .. } = core;
     let (interrupted, log_mark) = (telemetry.begin_request(request_bytes), telemetry.log_mark());
     clients.begin_resumed(session);
-    core.invalidator().hold_invalidations(session);
+    tracking::hold_invalidations(core, session);
     let (outcome, end) = match permit_session(core, context, command, &args) {
         Ok(()) => {
-            claimed.inspect(|slot| core.waiters().telemetry.bill_slot(*slot));
+            claimed.inspect(|slot| core.telemetry.bill_slot(*slot));
             let slot = claimed.is_none().then_some(slot);
             (core.run_data(&mut reply, command, &args, slot, context), WaitResult::Ran)
         }
-        Err(error) => (core.waiters().telemetry.reject_command(command, error), WaitResult::Refused),
+        Err(error) => (core.telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
         core.blocked_command_failed(session, &error);
-        core.waiters().telemetry.fail(&mut reply, mark, &error);
+        core.telemetry.fail(&mut reply, mark, &error);
     }
-    core.log_clients().set_log_client(session, log_mark);
+    set_log_client(core, session, log_mark);
     assert!(claimed.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
     if !reply.is_empty() {
         finish_blocked(core, session, &reply, end);
     }
-    core.invalidator().release_invalidations();
-    core.pusher().end_resumed();
-    core.waiters().telemetry.resume_request(interrupted);
+    tracking::release_invalidations(core);
+    core.clients.end_resumed(&core.env, &mut core.telemetry);
+    core.telemetry.resume_request(interrupted);
 }
 
 /// Ends the waits that the passing of time ends: claims that became due, and timeouts.

@@ -4,7 +4,8 @@ use commands::Error;
 use resp::Reply;
 
 use crate::blocking::clients::Scope;
-use crate::blocking::{Blocked, WaitClaim, Waiters};
+use crate::blocking::{Blocked, WaitClaim};
+use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::core::Core;
 use crate::mesh::message::Message;
@@ -35,7 +36,7 @@ pub fn unblock(core: &mut Core, session: SessionId, with_error: bool) {
 /// Ends the waits of all clients for keys with `error`, as each sibling does at this moment. The clients in a blocking
 /// command are closed after their replies, so that they look for the new master.
 pub fn end_all_waits(core: &mut Core, error: &Error) {
-    let Waiters { mesh, clients, .. } = core.waiters();
+    let Core { mesh, clients, .. } = core;
     let waiting: Vec<_> =
         clients.iter().filter(|client| client.is_in_blocking_command()).map(Client::session).collect();
     for session in waiting {
@@ -53,9 +54,9 @@ pub fn end_all_waits(core: &mut Core, error: &Error) {
 
 /// Ends the wait of a client that was killed, so that it takes nothing before it is removed.
 pub fn abandon_wait(core: &mut Core, index: u32) {
-    let session = core.waiters().clients.session_at(index);
+    let session = core.clients.session_at(index);
     unblock(core, session, false);
-    let Waiters { mesh, clients, .. } = core.waiters();
+    let Core { mesh, clients, .. } = core;
     if clients.get(index).is_some_and(|client| client.awaits_sibling()) {
         mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: false });
     }
@@ -66,7 +67,7 @@ pub(super) fn cancel_blocked(core: &mut Core, session: SessionId, error: Option<
     if let Some(error) = error {
         core.blocked_command_failed(session, error);
     }
-    let Waiters { telemetry, blocked, .. } = core.waiters();
+    let Core { telemetry, blocked, .. } = core;
     match blocked.get(session).and_then(Blocked::claim) {
         // It times out as soon as it has seen all its keys.
         Some(claim) if claim.is_searching() && error.is_none() => {
@@ -85,17 +86,16 @@ pub(super) fn cancel_blocked(core: &mut Core, session: SessionId, error: Option<
     let interrupted = telemetry.begin_request(wait.bytes);
     telemetry.bill_slot(wait.slot);
     finish_blocked(core, session, &reply, WaitResult::Cancelled { failed: error.is_some() });
-    core.waiters().telemetry.resume_request(interrupted);
+    core.telemetry.resume_request(interrupted);
 }
 
 /// Removes a blocked command, counts it, and sends its reply.
 pub fn finish_blocked(core: &mut Core, session: SessionId, reply: &Reply, end: WaitResult) {
-    let mut waiters = core.waiters();
     // Only the core that has taken its claim finishes a copy.
-    let is_copy = waiters.blocked.get(session).is_some_and(Blocked::is_copy);
-    let wait = if is_copy { waiters.blocked.remove(session) } else { waiters.remove_blocked(session) };
+    let is_copy = core.blocked.get(session).is_some_and(Blocked::is_copy);
+    let wait = if is_copy { core.blocked.remove(session) } else { remove_blocked(core, session) };
     let Some(Blocked { command, context, spent_ns, .. }) = wait else { return };
-    let Waiters { env, telemetry, .. } = waiters;
+    let Core { env, telemetry, .. } = core;
     let us = match end {
         WaitResult::Ran => telemetry.add_run_time(command, spent_ns),
         WaitResult::Refused => 0,
@@ -107,35 +107,39 @@ pub fn finish_blocked(core: &mut Core, session: SessionId, reply: &Reply, end: W
     core.send_blocked_reply(context, reply, end != WaitResult::Refused);
 }
 
-impl Waiters<'_> {
-    /// Removes the blocked command of a client, and has its copies removed. A copy stays until its own wait ends.
-    pub fn remove_blocked(&mut self, session: SessionId) -> Option<Blocked> {
-        match &self.blocked.get(session)?.scope {
-            Scope::OneSlot => {}
-            Scope::Copy(_) => return None,
-            Scope::Home(number, copies) => {
-                self.blocked.get(session)?.claim().map(WaitClaim::take);
-                for core in copies {
-                    self.mesh.send_in_order(*core, || Message::EndWait(session, *number));
-                }
+/// Removes the blocked command of a client, and has its copies removed. A copy stays until its own wait ends.
+pub fn remove_blocked(core: &mut Core, session: SessionId) -> Option<Blocked> {
+    match &core.blocked.get(session)?.scope {
+        Scope::OneSlot => {}
+        Scope::Copy(_) => return None,
+        Scope::Home(number, copies) => {
+            core.blocked.get(session)?.claim().map(WaitClaim::take);
+            for core_index in copies {
+                core.mesh.send_in_order(*core_index, || Message::EndWait(session, *number));
             }
         }
-        self.blocked.remove(session)
     }
+    core.blocked.remove(session)
+}
 
-    /// Gives a client of this core the reply of its blocked command, and lets it continue. `counts`: the command has
-    /// run. `write_offset` is the replication offset now.
-    pub fn resume_client(&mut self, session: SessionId, reply: &Reply, counts: bool, write_offset: u64) {
-        // The client is in the table, because only the one whose command is running is taken out, and that one is not
-        // blocked.
-        let Some(client) = self.clients.of_mut(session) else { return };
-        client.count_commands(u64::from(counts));
-        client.set_write_offset(write_offset);
-        // A node that sends slots gets no replies.
-        if client.end_wait() && !client.is_importing() {
-            client.reply_mut().append(reply);
-        }
-        self.clients.resume_receiving_at(session.index);
-        self.clients.queue_flush(session.index);
+/// Gives a client of this core the reply of its blocked command, and lets it continue. `counts`: the command has
+/// run. `write_offset` is the replication offset now.
+pub fn resume_client(
+    clients: &mut Clients,
+    session: SessionId,
+    reply: &Reply,
+    counts: bool,
+    write_offset: u64,
+) {
+    // The client is in the table, because only the one whose command is running is taken out, and that one is not
+    // blocked.
+    let Some(client) = clients.of_mut(session) else { return };
+    client.count_commands(u64::from(counts));
+    client.set_write_offset(write_offset);
+    // A node that sends slots gets no replies.
+    if client.end_wait() && !client.is_importing() {
+        client.reply_mut().append(reply);
     }
+    clients.resume_receiving_at(session.index);
+    clients.queue_flush(session.index);
 }

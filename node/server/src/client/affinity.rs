@@ -22,17 +22,15 @@ use crate::client::activity::Activity;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::client::options::Options;
-use crate::client::permissions::{self, AccessControl};
+use crate::client::permissions::{self};
 use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
-use crate::telemetry::Telemetry;
 
 /// The lead in votes at which a connection moves for the first time. It doubles with each move.
 const FIRST_LEAD: u16 = 32;
@@ -190,24 +188,12 @@ impl Clients {
     }
 }
 
-view! {
-    /// Sends connections to siblings, and takes theirs.
-    pub struct Mover<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        access: &'a AccessControl,
-    }
-    pub fn mover(&mut self);
-}
-
 /// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the
 /// siblings must just have been handled, so that a CLIENT LIST or CLIENT KILL among them has seen these connections.
 pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
-    core.mover().clients.keep_promises(ring);
-    for (session, core_index) in mem::take(&mut core.mover().clients.moves.leaving) {
-        let Mover { env, telemetry, mesh, clients, .. } = core.mover();
+    core.clients.keep_promises(ring);
+    for (session, core_index) in mem::take(&mut core.clients.moves.leaving) {
+        let Core { env, telemetry, mesh, clients, .. } = core;
         let Some(mut client) = clients.take(session) else { continue };
         if client.is_open() && client.endpoint.receiving {
             client.stop_receiving(ring);
@@ -254,7 +240,7 @@ pub fn adopt_client(core: &mut Core, moving: MovingClient) {
     permissions::update_users(core);
     let MovingClient { socket, listener, addresses, id, login, options, activity, affinity, proto, input } =
         moving;
-    let Mover { env, clients, access, .. } = core.mover();
+    let Core { env, clients, access, .. } = core;
     if let Some(login) = access.login_as(login) {
         let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
         let mut client = Client::new(endpoint, login, env.now_ms());
@@ -269,7 +255,7 @@ pub fn adopt_client(core: &mut Core, moving: MovingClient) {
 }
 
 fn end_move(core: &mut Core) {
-    let Mover { env, mesh, .. } = core.mover();
+    let Core { env, mesh, .. } = core;
     if env.process().client_moves().end() {
         mesh.send_to_all(|| Message::RetryTransactions);
         core.resume_paused();

@@ -1,14 +1,10 @@
 //! The connections in INFO and MEMORY STATS.
 
-use crate::blocking::BlockedClients;
 use crate::client::connection::Client;
-use crate::client::handlers::describe::Inspector;
+use crate::client::handlers::describe::memory_of;
 use crate::client::pause::{Pause, PauseReason, PauseScope};
-use crate::client::postponed::PostponedWork;
 use crate::client::wait::Wait;
-use crate::process::env::Env;
-use crate::replication::Replication;
-use crate::shutdown::CoreShutdown;
+use crate::core::Core;
 use crate::telemetry::Fields;
 
 /// Sums over the clients of a core.
@@ -32,15 +28,15 @@ pub struct ClientTotals {
 
 impl ClientTotals {
     /// Visits all clients. `running` is the calling client, which is not among the others while its command runs.
-    pub fn of(inspector: &Inspector<'_>, running: Option<&Client>) -> ClientTotals {
-        let clients = inspector.clients();
+    pub fn of(core: &Core, running: Option<&Client>) -> ClientTotals {
+        let clients = &core.clients;
         let mut totals = ClientTotals { spare_memory: clients.spare_memory(), ..ClientTotals::default() };
         for client in clients.iter().chain(running) {
             totals.count += 1;
             totals.replicas += u64::from(client.is_replica());
             totals.waiting +=
                 u64::from(client.wait == Wait::Postponed || client.awaits_replicas_of_process());
-            totals.memory += inspector.memory(client) as u64;
+            totals.memory += memory_of(core, client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
             totals.longest_output = totals.longest_output.max(client.unsent() as u64);
         }
@@ -48,35 +44,21 @@ impl ClientTotals {
     }
 }
 
-view! {
-    /// Reads the limit on clients, and everything that they may wait for.
-    pub struct ClientInfo<'a> {
-        env: &'a Env,
-        postponed: &'a PostponedWork,
-        blocked: &'a BlockedClients,
-        replication: &'a Replication,
-        shutdown: &'a CoreShutdown,
-    }
-    pub fn client_info(&self);
+/// The number of clients.
+pub fn add_connected(totals: &ClientTotals, fields: &mut Fields) {
+    fields.sum("connected_clients", totals.count - totals.replicas);
 }
 
-impl ClientInfo<'_> {
-    /// The number of clients.
-    pub fn add_connected(&self, totals: &ClientTotals, fields: &mut Fields) {
-        fields.sum("connected_clients", totals.count - totals.replicas);
-    }
-
-    /// The limit, the largest buffers and the number of clients that wait.
-    pub fn add_usage(&self, totals: &ClientTotals, fields: &mut Fields) {
-        let waiting = self.blocked.len()
-            + self.replication.waits().count_whole()
-            + self.shutdown.waiters()
-            + self.postponed.sessions();
-        fields.sum("maxclients", self.env.config().limits.maxclients);
-        fields.max("client_recent_max_input_buffer", totals.longest_input);
-        fields.max("client_recent_max_output_buffer", totals.longest_output);
-        fields.sum("blocked_clients", waiting as u64 + totals.waiting);
-    }
+/// The limit, the largest buffers and the number of clients that wait.
+pub fn add_usage(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
+    let waiting = core.blocked.len()
+        + core.replication.waits().count_whole()
+        + core.shutdown.waiters()
+        + core.postponed.sessions();
+    fields.sum("maxclients", core.env.config().limits.maxclients);
+    fields.max("client_recent_max_input_buffer", totals.longest_input);
+    fields.max("client_recent_max_output_buffer", totals.longest_output);
+    fields.sum("blocked_clients", waiting as u64 + totals.waiting);
 }
 
 impl Pause {

@@ -16,26 +16,16 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 
-view! {
-    /// Enforces the limits on the memory and the idle time of connections.
-    pub struct Limiter<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-    }
-    pub fn limiter(&mut self);
-}
-
 /// Closes a client whose unsent replies exceed its output buffer limit.
 #[inline]
 pub(super) fn check_output(core: &mut Core, index: u32) {
-    let Limiter { env, clients, .. } = core.limiter();
+    let Core { env, clients, .. } = core;
     let Some(client) = clients.get(index) else { return };
     let (unsent, limit) = match client.role() {
         Role::Replica => core.replica_backlog(index),
         _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
     };
-    let Limiter { env, clients, telemetry } = core.limiter();
+    let Core { env, clients, telemetry, .. } = core;
     let Some(client) = clients.get_mut(index) else { return };
     if client.exceeds(limit, unsent as usize, env.now_ms()) && !client.is_closed() {
         close_slow_reader(client);
@@ -52,7 +42,7 @@ pub(super) fn close_slow_reader(client: &mut Client) {
 /// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too
 /// long.
 pub fn close_idle_clients(core: &mut Core) {
-    let Limiter { env, clients, .. } = core.limiter();
+    let Core { env, clients, .. } = core;
     let (timeout_ms, now_ms) = (u64::from(env.config().network.timeout) * 1000, env.now_ms());
     let is_idle = |client: &Client| {
         timeout_ms > 0
@@ -96,11 +86,11 @@ pub fn count_client(core: &mut Core, client: &mut Client) {
 /// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
 /// command runs is not among them, and is measured when its command ends.
 pub fn count_clients(core: &mut Core) {
-    let indexes: Vec<u32> = core.limiter().clients.iter().map(Client::index).collect();
+    let indexes: Vec<u32> = core.clients.iter().map(Client::index).collect();
     for index in indexes {
-        let Some(mut client) = core.limiter().clients.take_at(index) else { continue };
+        let Some(mut client) = core.clients.take_at(index) else { continue };
         measure(core, &mut client);
-        core.limiter().clients.put(client);
+        core.clients.put(client);
     }
 }
 
@@ -111,45 +101,45 @@ fn can_be_evicted(client: &Client) -> bool {
 
 fn measure(core: &mut Core, client: &mut Client) {
     let bytes = if can_be_evicted(client) { core.client_memory(client) } else { 0 };
-    let total = &mut core.limiter().clients.client_bytes;
+    let total = &mut core.clients.client_bytes;
     *total += bytes as u64;
     *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
 }
 
-impl Limiter<'_> {
-    /// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
-    fn client_limit(&self) -> Option<u64> {
-        let limits = &self.env.config().limits;
-        let limit = match limits.maxmemory_clients {
-            0 => return None,
-            bytes @ 1.. => bytes as u64,
-            // A percentage of `maxmemory`. Without a `maxmemory` there is no limit.
-            _ if limits.maxmemory == 0 => return None,
-            percent => limits.maxmemory / 100 * percent.unsigned_abs(),
-        };
-        Some(limit / self.env.process().core_count() as u64)
-    }
-
+impl Clients {
     /// Closes the largest connections until the rest is within the limit.
-    pub fn evict_clients(&mut self) {
-        let Some(limit) = self.client_limit().filter(|limit| self.clients.client_bytes > *limit) else {
+    pub fn evict_clients(&mut self, env: &Env, telemetry: &mut Telemetry) {
+        let Some(limit) = client_limit(env).filter(|limit| self.client_bytes > *limit) else {
             return;
         };
         let mut by_size: Vec<(usize, u32)> = Vec::new();
-        let open = self.clients.table.iter().filter(|client| can_be_evicted(client));
+        let open = self.table.iter().filter(|client| can_be_evicted(client));
         open.for_each(|client| by_size.push((client.counted_bytes, client.index())));
         by_size.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         for (bytes, index) in by_size {
-            if self.clients.client_bytes <= limit {
+            if self.client_bytes <= limit {
                 break;
             }
-            let Some(client) = self.clients.table.get(index) else { continue };
+            let Some(client) = self.table.get(index) else { continue };
             notice!("Evicting client: id={} addr={} tot-mem={bytes}", client.id, client.endpoint.peer);
             client.counted_bytes = 0;
             client.shut();
-            self.clients.client_bytes -= bytes as u64;
-            self.telemetry.count_evicted_client();
-            self.clients.queue_flush(index);
+            self.client_bytes -= bytes as u64;
+            telemetry.count_evicted_client();
+            self.queue_flush(index);
         }
     }
+}
+
+/// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
+fn client_limit(env: &Env) -> Option<u64> {
+    let limits = &env.config().limits;
+    let limit = match limits.maxmemory_clients {
+        0 => return None,
+        bytes @ 1.. => bytes as u64,
+        // A percentage of `maxmemory`. Without a `maxmemory` there is no limit.
+        _ if limits.maxmemory == 0 => return None,
+        percent => limits.maxmemory / 100 * percent.unsigned_abs(),
+    };
+    Some(limit / env.process().core_count() as u64)
 }

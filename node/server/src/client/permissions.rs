@@ -135,33 +135,19 @@ impl AccessControl {
     }
 }
 
-view! {
-    /// Keeps the users of this core's clients up to date, and records what they were denied.
-    pub struct Authorizer<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-        access: &'a mut AccessControl,
-    }
-    pub fn authorizer(&mut self);
-}
-
-impl<'a> Authorizer<'a> {
-    /// The users and the ACL log.
-    pub fn access(self) -> &'a mut AccessControl {
-        self.access
-    }
-
+impl AccessControl {
     /// The user of a session, with its present rules.
-    fn user_of(&self, session: SessionId, user: Option<UserId>) -> Option<Arc<User>> {
-        match self.clients.of(session) {
+    fn user_of(&self, clients: &Clients, session: SessionId, user: Option<UserId>) -> Option<Arc<User>> {
+        match clients.of(session) {
             Some(client) => Some(client.login.user.clone()),
-            None => self.access.users.by_id(user?).cloned(),
+            None => self.users.by_id(user?).cloned(),
         }
     }
 
     fn note_denial(
         &mut self,
+        env: &Env,
+        telemetry: &mut Telemetry,
         denial: Denial,
         user: &User,
         command: CommandRef,
@@ -174,19 +160,14 @@ impl<'a> Authorizer<'a> {
             _ => args[denial.index].to_vec(),
         };
         let username = user.name().to_vec();
-        self.log_denial(Event { reason: denial.reason, context, object, username, client });
+        self.log_denial(env, telemetry, Event { reason: denial.reason, context, object, username, client });
     }
 
     /// Counts a denial and adds it to ACL LOG.
-    pub fn log_denial(&mut self, event: Event) {
-        self.telemetry.count_denial(event.reason);
-        let next_id = || self.env.process().next_acl_log_id();
-        self.access.log.add(
-            event,
-            self.env.now_ms(),
-            self.env.config().security.acllog_max_len as usize,
-            next_id,
-        );
+    pub fn log_denial(&mut self, env: &Env, telemetry: &mut Telemetry, event: Event) {
+        telemetry.count_denial(event.reason);
+        let next_id = || env.process().next_acl_log_id();
+        self.log.add(event, env.now_ms(), env.config().security.acllog_max_len as usize, next_id);
     }
 }
 
@@ -221,7 +202,7 @@ impl Client {
 
 /// Logs a client in as `user` if the password is right.
 pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8], password: &[u8]) -> bool {
-    let Some(known) = core.authorizer().access.users.authenticate(user, password).cloned() else {
+    let Some(known) = core.access.users.authenticate(user, password).cloned() else {
         let event = Event {
             reason: Reason::Auth,
             context: context(client),
@@ -229,10 +210,10 @@ pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8]
             username: user.to_vec(),
             client: core.describe_client(client),
         };
-        core.authorizer().log_denial(event);
+        core.access.log_denial(&core.env, &mut core.telemetry, event);
         return false;
     };
-    client.login = Login::new(known, true, &core.authorizer().access.users);
+    client.login = Login::new(known, true, &core.access.users);
     true
 }
 
@@ -240,8 +221,7 @@ pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8]
 pub(super) fn log_in_node(core: &mut Core, client: &mut Client, name: &[u8]) {
     let (id, defaults) = (UserId::new(u32::MAX).expect("it is not 0"), Defaults { all_channels: false });
     let user = User::new(id, name, defaults).with_rules(&[b"on", b"+cluster|syncslots"], defaults);
-    client.login =
-        Login::new(Arc::new(user.expect("the rules are valid")), true, &core.authorizer().access.users);
+    client.login = Login::new(Arc::new(user.expect("the rules are valid")), true, &core.access.users);
 }
 
 /// The checks that only some commands or clients need. The caller skips them if none of them can fail, and
@@ -283,7 +263,16 @@ pub fn permit(
         return Ok(());
     };
     let line = core.describe_client(client);
-    core.authorizer().note_denial(denial, &client.login.user, command, args, context, line);
+    core.access.note_denial(
+        &core.env,
+        &mut core.telemetry,
+        denial,
+        &client.login.user,
+        command,
+        args,
+        context,
+        line,
+    );
     Err(denial)
 }
 
@@ -295,10 +284,19 @@ pub fn permit_session(
     args: &Args<'_>,
 ) -> Result<(), Error> {
     let ExecContext { session, user, db, .. } = context;
-    let Some(user) = core.authorizer().user_of(session, user) else { return Err(NO_AUTH) };
+    let Some(user) = core.access.user_of(&core.clients, session, user) else { return Err(NO_AUTH) };
     let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
     let line = session_line(core, session);
-    core.authorizer().note_denial(denial, &user, command, args, Context::TopLevel, line);
+    core.access.note_denial(
+        &core.env,
+        &mut core.telemetry,
+        denial,
+        &user,
+        command,
+        args,
+        Context::TopLevel,
+        line,
+    );
     Err(Error::text(format!("NOPERM {}", denial.message(&user, &command))))
 }
 
@@ -338,7 +336,16 @@ pub fn permit_in_script(
     let user = user.ok_or(NO_AUTH)?;
     let Err(denial) = user.check_in(db.into(), &command, args) else { return Ok(()) };
     let line = session_line(core, session);
-    core.authorizer().note_denial(denial, &user, command, args, Context::Script, line);
+    core.access.note_denial(
+        &core.env,
+        &mut core.telemetry,
+        denial,
+        &user,
+        command,
+        args,
+        Context::Script,
+        line,
+    );
     Err(Error::text(format!("ERR ACL failure in script: {}", denial.message(&user, &command))))
 }
 
@@ -350,7 +357,16 @@ pub fn refuse_call(core: &mut Core, call: &Call<'_>, denial: Denial) -> Error {
         () => Context::Multi,
     };
     let (user, line) = (call.client.user(), core.describe_client(call.client));
-    core.authorizer().note_denial(denial, user, call.command, call.args, context, line);
+    core.access.note_denial(
+        &core.env,
+        &mut core.telemetry,
+        denial,
+        user,
+        call.command,
+        call.args,
+        context,
+        line,
+    );
     Error::text(format!("NOPERM {}", denial.message(user, &call.command)))
 }
 
@@ -359,9 +375,9 @@ fn session_line(core: &mut Core, session: SessionId) -> String {
     if session.core != core.env.index() {
         return format!("client {} of core {}", session.index, session.core);
     }
-    let Some(client) = core.authorizer().clients.take(session) else { return String::new() };
+    let Some(client) = core.clients.take(session) else { return String::new() };
     let line = core.describe_client(&client);
-    core.authorizer().clients.put(client);
+    core.clients.put(client);
     line
 }
 
@@ -369,7 +385,7 @@ fn session_line(core: &mut Core, session: SessionId) -> String {
 /// requests run.
 #[inline]
 pub fn update_users(core: &mut Core) {
-    if core.env.process().users().version() != core.authorizer().access.users_version {
+    if core.env.process().users().version() != core.access.users_version {
         adopt_users(core, None);
     }
 }
@@ -379,16 +395,16 @@ pub fn update_users(core: &mut Core) {
 /// closed.
 pub fn adopt_users(core: &mut Core, running: Option<&mut Client>) {
     let (users, version) = core.env.process().users().newest();
-    let Authorizer { clients, access, .. } = core.authorizer();
+    let Core { clients, access, .. } = core;
     let before = std::mem::replace(&mut access.users, users.clone());
     access.users_version = version;
     let indexes: Vec<u32> = clients.iter().map(Client::index).collect();
     for index in indexes {
-        let Some(mut client) = core.authorizer().clients.take_at(index) else { continue };
+        let Some(mut client) = core.clients.take_at(index) else { continue };
         if !refresh_user(core, &mut client, &users) {
             client.shut();
         }
-        core.authorizer().clients.put(client);
+        core.clients.put(client);
     }
     if let Some(client) = running
         && !refresh_user(core, client, &users)

@@ -18,16 +18,6 @@ use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::telemetry::Telemetry;
 
-view! {
-    /// Sends push messages to the clients of this core.
-    pub struct Pusher<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-    }
-    pub fn pusher(&mut self);
-}
-
 /// The memory of unsent messages, in bytes. Only that which an output buffer limit bounds is counted.
 #[derive(Default, Clone, Copy)]
 pub(super) struct Pushed {
@@ -73,7 +63,7 @@ impl Clients {
         !self.deferred_pushes.is_empty()
     }
 
-    /// The command of a blocked client is about to run again, until [`Pusher::end_resumed`].
+    /// The command of a blocked client is about to run again, until [`Clients::end_resumed`].
     pub fn begin_resumed(&mut self, session: SessionId) {
         if session.core == self.session_at(session.index).core
             && let Some(client) = self.table.at(session.index)
@@ -83,23 +73,29 @@ impl Clients {
     }
 }
 
-impl Pusher<'_> {
+impl Clients {
     /// Sends the message that `write` writes to a client of this core. Does nothing if the client is gone.
-    pub fn push_to_client(&mut self, session: SessionId, write: impl FnOnce(&mut Reply)) {
-        debug_assert_eq!(session.core, self.env.index());
-        let limits = &self.env.config().limits.client_output_buffer_limit;
-        if let Some(pushes) = self.clients.resumed_pushes.of(session.index) {
+    pub fn push_to_client(
+        &mut self,
+        env: &Env,
+        telemetry: &mut Telemetry,
+        session: SessionId,
+        write: impl FnOnce(&mut Reply),
+    ) {
+        debug_assert_eq!(session.core, env.index());
+        let limits = &env.config().limits.client_output_buffer_limit;
+        if let Some(pushes) = self.resumed_pushes.of(session.index) {
             return pushes.write(limits, write);
         }
-        if self.clients.table.is_taken(session.index, session.generation) {
-            return self.clients.deferred_pushes.write(limits, write);
+        if self.table.is_taken(session.index, session.generation) {
+            return self.deferred_pushes.write(limits, write);
         }
-        let Some(client) = self.clients.table.get(session.index) else { return };
+        let Some(client) = self.table.get(session.index) else { return };
         if client.session.generation != session.generation || !client.is_served() {
             return;
         }
         if client.ready().capacity() == 0 {
-            client.ready_mut().adopt_buffer(self.clients.spare_buffers.pop().unwrap_or_default());
+            client.ready_mut().adopt_buffer(self.spare_buffers.pop().unwrap_or_default());
         }
         let unsent = client.unsent();
         let ((), allocated) = allocator::measure_allocation(|| {
@@ -112,36 +108,41 @@ impl Pusher<'_> {
                 Pushed { own: allocated.max(0) as usize, shared: if len >= BLOB_MIN { len } else { 0 } };
             client.pushed =
                 Pushed { own: client.pushed.own + added.own, shared: client.pushed.shared + added.shared };
-            self.clients.pushed.own += added.own;
-            self.clients.pushed.shared = self.clients.pushed.shared.max(client.pushed.shared);
+            self.pushed.own += added.own;
+            self.pushed.shared = self.pushed.shared.max(client.pushed.shared);
         }
         if limits[client.class()].is_over_hard(client.unsent()) {
             close_slow_reader(client);
-            self.telemetry.count_output_buffer_disconnection();
+            telemetry.count_output_buffer_disconnection();
         }
-        self.clients.queue_flush(session.index);
+        self.queue_flush(session.index);
     }
 
     /// Writes the messages that arrived during a client's command, after the reply of the command. One of them may have
     /// ended its last subscription to a shard channel, so the caller tells whether it `has_subscriptions` now.
-    pub fn write_deferred_pushes(&mut self, client: &mut Client, has_subscriptions: bool) {
-        let pushes = std::mem::take(&mut self.clients.deferred_pushes);
+    pub fn write_deferred_pushes(
+        &mut self,
+        telemetry: &mut Telemetry,
+        client: &mut Client,
+        has_subscriptions: bool,
+    ) {
+        let pushes = std::mem::take(&mut self.deferred_pushes);
         // Unlike other messages, they do not overtake replies that siblings have yet to send. With CLIENT REPLY OFF,
         // the confirmations of SUBSCRIBE are among them.
         pushes.append_to(client.reply_mut());
         if pushes.exceed_limit() {
             close_slow_reader(client);
-            self.telemetry.count_output_buffer_disconnection();
+            telemetry.count_output_buffer_disconnection();
         }
-        self.clients.give_buffer(pushes.into_buffer());
-        self.clients.deferred_pushes.begin(client);
+        self.give_buffer(pushes.into_buffer());
+        self.deferred_pushes.begin(client);
         client.options.subscriber = has_subscriptions;
     }
 
     /// Writes the messages that arrived for that client meanwhile, after its reply if it got one.
-    pub fn end_resumed(&mut self) {
-        let Some((index, pushes)) = self.clients.resumed_pushes.end() else { return };
-        self.push_to_client(self.clients.session_at(index), |reply| pushes.append_to(reply));
+    pub fn end_resumed(&mut self, env: &Env, telemetry: &mut Telemetry) {
+        let Some((index, pushes)) = self.resumed_pushes.end() else { return };
+        self.push_to_client(env, telemetry, self.session_at(index), |reply| pushes.append_to(reply));
     }
 }
 

@@ -20,7 +20,7 @@ fn a_session_does_not_name_the_next_client_of_its_index() {
     core.clients.remove(&mut first);
     assert_eq!(core.connect(), index);
     assert!(!core.clients.is_current(session) && core.clients.of(session).is_none());
-    core.pusher().push_to_client(session, Reply::ok);
+    core.clients.push_to_client(&core.env, &mut core.telemetry, session, Reply::ok);
     assert_eq!(core.output(index), "");
 }
 
@@ -88,7 +88,7 @@ fn maxmemory_clients_closes_the_largest_client_first() {
     // A closed client may be measured again before it is freed.
     for _ in 0..2 {
         super::limits::count_clients(&mut core);
-        core.limiter().evict_clients();
+        core.clients.evict_clients(&core.env, &mut core.telemetry);
         assert!(client(&mut core, large).is_closed() && client(&mut core, small).is_open());
     }
 }

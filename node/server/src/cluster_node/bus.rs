@@ -29,10 +29,8 @@ use socket2::SockRef;
 
 use crate::cluster_node::ClusterNode;
 use crate::core::Core;
-use crate::process::env::Env;
 use crate::process::settings;
 use crate::scheduler::Scheduler;
-use crate::tls;
 use crate::tls::channel::Channel;
 
 /// Size of the read buffer. A heartbeat has 2 to 4 KiB.
@@ -149,41 +147,26 @@ impl Bus {
     }
 }
 
-view! {
-    /// Passes the events of the links to the cluster state machine.
-    pub struct BusDriver<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        tls: &'a tls::Settings,
-        cluster: &'a mut Cluster,
-        node: &'a mut ClusterNode,
-    }
-    pub fn bus_driver(&mut self);
+/// The address from which to connect to `peer`, which connects back to the address that it sees.
+fn source_address(core: &Core, peer: IpAddr) -> Option<IpAddr> {
+    let config = core.env.config();
+    let fits = |ip: &IpAddr| ip.is_ipv4() == peer.is_ipv4() && ip.is_loopback() == peer.is_loopback();
+    let bound = core.node.bus.addresses.iter().copied().find(fits);
+    bound
+        .filter(|ip| !config.cluster.bind.is_empty() && !ip.is_unspecified())
+        .or(settings::source_address(config))
 }
 
-impl BusDriver<'_> {
-    /// The address from which to connect to `peer`, which connects back to the address that it sees.
-    fn source_address(&self, peer: IpAddr) -> Option<IpAddr> {
-        let config = self.env.config();
-        let fits = |ip: &IpAddr| ip.is_ipv4() == peer.is_ipv4() && ip.is_loopback() == peer.is_loopback();
-        let bound = self.node.bus.addresses.iter().copied().find(fits);
-        bound
-            .filter(|ip| !config.cluster.bind.is_empty() && !ip.is_unspecified())
-            .or(settings::source_address(config))
-    }
-
-    /// Ends the sleep of an idle core if the state machine has a deadline before its end.
-    fn wake_cron(&mut self) {
-        self.scheduler.wake_cron_before(self.cluster.next_deadline());
-    }
+/// Ends the sleep of an idle core if the state machine has a deadline before its end.
+fn wake_cron(scheduler: &mut Scheduler, cluster: &mut Cluster) {
+    scheduler.wake_cron_before(cluster.next_deadline());
 }
 
 /// Connects `link` to the bus port of another node, and reports the outcome to the cluster state machine.
 pub fn connect_link(core: &mut Core, link: LinkId, ip: String, port: u16) {
-    let bus = core.bus_driver();
-    bus.node.bus.add(link);
+    core.node.bus.add(link);
     let (limit, tls) =
-        (Duration::from_millis(bus.env.config().cluster.node_timeout.max(1)), bus.tls.to_nodes());
+        (Duration::from_millis(core.env.config().cluster.node_timeout.max(1)), core.tls.to_nodes());
     core.spawn(move |core| connect(core, link, (ip, port), limit, tls));
 }
 
@@ -191,7 +174,7 @@ pub fn connect_link(core: &mut Core, link: LinkId, ip: String, port: u16) {
 pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
     for listener in listeners {
         let address = SockRef::from(&listener).local_addr().ok().and_then(|address| address.as_socket());
-        core.borrow_mut().bus_driver().node.bus.addresses.extend(address.map(|address| address.ip()));
+        core.borrow_mut().node.bus.addresses.extend(address.map(|address| address.ip()));
         executor::spawn_local(accept(core.clone(), Listener::new(listener)));
     }
 }
@@ -201,16 +184,15 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
         match listener.accept().await {
             Ok(stream) => {
                 let (peer, local) = stream.ips();
-                let mut borrowed = core.borrow_mut();
-                let mut bus = borrowed.bus_driver();
-                let now = bus.env.bus_now();
-                let Ok(stream) = Channel::accepted(stream, bus.tls.for_links()) else {
+                let borrowed = &mut *core.borrow_mut();
+                let now = borrowed.env.bus_now();
+                let Ok(stream) = Channel::accepted(stream, borrowed.tls.for_links()) else {
                     continue;
                 };
-                if let Some(link) = bus.cluster.link_accepted(&peer, &local, now) {
-                    start_link(&core, bus.node, link, stream);
+                if let Some(link) = borrowed.cluster.link_accepted(&peer, &local, now) {
+                    start_link(&core, &mut borrowed.node, link, stream);
                 }
-                bus.wake_cron();
+                wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
             }
             Err(e) => {
                 warning!("Error accepting cluster node: {e}");
@@ -229,22 +211,21 @@ async fn connect(
 ) {
     let connected = match executor::resolve(&ip, port).await {
         Ok(address) => {
-            let source = core.borrow_mut().bus_driver().source_address(address.ip());
+            let source = source_address(&core.borrow_mut(), address.ip());
             Channel::connect(address, source, limit, tls).await
         }
         Err(e) => Err(e),
     };
-    let mut borrowed = core.borrow_mut();
-    let mut bus = borrowed.bus_driver();
-    if !bus.node.bus.end_attempt(link) {
+    let borrowed = &mut *core.borrow_mut();
+    if !borrowed.node.bus.end_attempt(link) {
         return; // The cluster state machine closed the link meanwhile.
     }
-    let now = bus.env.bus_now();
+    let now = borrowed.env.bus_now();
     match connected {
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
-            start_link(&core, bus.node, link, stream);
-            bus.cluster.link_connected(link, &local, now);
+            start_link(&core, &mut borrowed.node, link, stream);
+            borrowed.cluster.link_connected(link, &local, now);
         }
         Err(e) => {
             if e.kind() == io::ErrorKind::InvalidData {
@@ -252,10 +233,10 @@ async fn connect(
             }
             let refused = e.kind() == io::ErrorKind::ConnectionRefused;
             let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
-            bus.cluster.link_failed(link, failure, now);
+            borrowed.cluster.link_failed(link, failure, now);
         }
     }
-    bus.wake_cron();
+    wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
 }
 
 /// Registers an open link and starts its two tasks.
@@ -285,19 +266,18 @@ async fn read(core: Rc<RefCell<Core>>, link: LinkId, mut stream: Channel) {
 /// The resulting effects are applied in the next event loop iteration, for all links together. So `nodes.conf` is saved
 /// once, not once per link.
 fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
-    if !core.bus_driver().node.bus.has(link) {
+    if !core.node.bus.has(link) {
         return false;
     }
     core.update_cluster_facts();
-    let mut bus = core.bus_driver();
-    let now = bus.env.bus_now();
+    let now = core.env.bus_now();
     if data.is_empty() {
-        bus.node.bus.close(link);
-        bus.cluster.link_closed(link, now);
+        core.node.bus.close(link);
+        core.cluster.link_closed(link, now);
     } else {
-        bus.cluster.handle_data(link, data, now);
+        core.cluster.handle_data(link, data, now);
     }
-    bus.wake_cron();
+    wake_cron(&mut core.scheduler, &mut core.cluster);
     true
 }
 
@@ -308,7 +288,7 @@ async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mu
             break;
         }
         let backlog = outgoing.sent(bytes.len());
-        core.borrow_mut().bus_driver().cluster.set_link_backlog(link, backlog);
+        core.borrow_mut().cluster.set_link_backlog(link, backlog);
     }
     // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
     stream.shut();

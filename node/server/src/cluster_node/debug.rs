@@ -5,16 +5,6 @@ use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::process::env::Env;
-
-view! {
-    /// Drops packets and closes links.
-    pub struct BusDebugger<'a> {
-        env: &'a Env,
-        cluster: &'a mut Cluster,
-    }
-    pub fn bus_debugger(&mut self);
-}
 
 /// DEBUG DROP-CLUSTER-PACKET-FILTER packet-type
 pub fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
@@ -22,20 +12,20 @@ pub fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         -2 => Some(Cluster::ALL_PACKETS),
         kind => u16::try_from(kind).ok(),
     };
-    core.bus_debugger().cluster.debug_drop_packets(kind);
+    core.cluster.debug_drop_packets(kind);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1
 pub fn close_link_on_drop(core: &mut Core, closes: bool) {
-    core.bus_debugger().cluster.debug_close_link_on_drop(closes);
+    core.cluster.debug_close_link_on_drop(closes);
 }
 
 /// DEBUG CLUSTERLINK KILL to|from|all node-id
 pub fn kill_link(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (direction, id) = (String::from_utf8_lossy(call.args[3]), String::from_utf8_lossy(call.args[4]));
-    let BusDebugger { env, cluster } = core.bus_debugger();
+    let Core { env, cluster, .. } = core;
     cluster
         .debug_kill_links(&direction, &id, env.bus_now())
         .map_err(|error| Error::text(error.to_string()))?;

@@ -4,20 +4,16 @@
 //! core's clients, slots and siblings: see [`Core::cluster_changed`].
 
 use base::{NodeId, Slot, key_slot};
-use cluster::{Cluster, Keys, Owner, SetSlot};
+use cluster::{Keys, Owner, SetSlot};
 use commands::table::{CrossCore, Run, ServerCommand};
 use commands::{CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 use store::{Databases, Keyspace};
 
-use crate::client::Clients;
 use crate::client::call::Call;
-use crate::cluster_node::{ClusterNode, route};
+use crate::cluster_node::route;
 use crate::core::Core;
-use crate::keyspace::Data;
-use crate::mesh::Mesh;
 use crate::migration::{Migration, await_other_holder, note_listed_keys};
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Wait, WaitKind};
@@ -46,21 +42,6 @@ impl Keys for CoreKeys<'_> {
     }
 }
 
-view! {
-    /// Checks commands that change the cluster, and passes them to the state machine.
-    pub struct ClusterAdmin<'a> {
-        env: &'a Env,
-        mesh: &'a Mesh,
-        clients: &'a mut Clients,
-        cluster: &'a mut Cluster,
-        node: &'a mut ClusterNode,
-        data: &'a Data,
-        replication: &'a mut Replication,
-        migration: &'a Migration,
-    }
-    pub fn cluster_admin(&mut self);
-}
-
 /// The subcommands that change the cluster, and COUNT-FAILURE-REPORTS. The cluster state machine parses their
 /// arguments. The reply waits until the changes are saved in `nodes.conf`, so a confirmed change survives a crash.
 pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
@@ -74,30 +55,30 @@ pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     // What the master sends must be applied.
     let may_fail = !call.client.is_master();
-    if may_fail && core.cluster_admin().node.cannot_save() {
+    if may_fail && core.node.cannot_save() {
         return Err(REFUSED);
     }
-    core.cluster_admin().node.nodes_file.set_resharding(call.kind == ServerCommand::ClusterSetslot);
+    core.node.nodes_file.set_resharding(call.kind == ServerCommand::ClusterSetslot);
     let mark = call.client.reply_mut().mark();
     let outcome = run_change(core, call);
     if outcome.is_ok()
         && matches!(call.kind, ServerCommand::ClusterReplicate)
-        && core.cluster_admin().replication.is_stopped()
+        && core.replication.is_stopped()
     {
         core.restart_replication();
     }
-    if may_fail && core.cluster_admin().node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
+    if may_fail && core.node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
         call.client.reply_mut().truncate(mark);
         return Err(NOT_SAVED);
     }
-    call.client.await_save(core.cluster_admin().node.nodes_file.save_to_await());
+    call.client.await_save(core.node.nodes_file.save_to_await());
     outcome
 }
 
 /// CLUSTER FAILOVER [FORCE | TAKEOVER]. On the ingress each core runs a part, and those take over that stand for a
 /// master in another process.
 pub fn failover(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let ClusterAdmin { env, mesh, cluster, .. } = core.cluster_admin();
+    let Core { env, mesh, cluster, .. } = core;
     match call.part {
         // A script that runs on one core cannot reach the others.
         None if call.client.is_ingress() && mesh.cores() > 1 => Err(NOT_ON_INGRESS),
@@ -117,8 +98,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // On the ingress port any core may have accepted the connection. A command such as RESET or FORGET must not hit a
     // random core, so only commands that may run on any core are allowed.
     let is_for_one_node = call.command.cross_core == CrossCore::OwnPort;
-    let mut admin = core.cluster_admin();
-    if call.client.is_ingress() && admin.mesh.cores() > 1 && is_for_one_node {
+    if call.client.is_ingress() && core.mesh.cores() > 1 && is_for_one_node {
         return Err(NOT_ON_INGRESS);
     }
     let words: Vec<_> = call.args[1..].iter().map(|word| String::from_utf8_lossy(word)).collect();
@@ -130,40 +110,40 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if matches!(call.kind, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
-        check_not_migrating(admin.migration, slot)?;
+        check_not_migrating(&core.migration, slot)?;
         // A command of the master on several keys of that slot could not run.
-        if admin.data.is_imported() && (call.args.is(3, "migrating") || call.args.is(3, "importing")) {
+        if core.data.is_imported() && (call.args.is(3, "migrating") || call.args.is(3, "importing")) {
             return Err(Error::new(
                 "ERR MIGRATE cannot move keys while the process is a replica. Use CLUSTER MIGRATESLOTS",
             ));
         }
         if call.args.is(3, "migrating") && !is_master {
-            check_reachable(admin.data.keys(), slot, admin.env.config().general.cluster_databases)?;
+            check_reachable(core.data.keys(), slot, core.env.config().general.cluster_databases)?;
         }
         if call.args.is(3, "stable") && !is_master {
-            if admin.migration.holds_writes_in(slot) {
+            if core.migration.holds_writes_in(slot) {
                 return Err(route::slot_migrating(slot));
             }
             split =
-                admin.cluster.other_holder(slot, admin.data.keys().total_in_slot(slot) as u64).map(|_| slot);
+                core.cluster.other_holder(slot, core.data.keys().total_in_slot(slot) as u64).map(|_| slot);
         }
     }
-    if let Some((slot, to)) = admin.handover_target(call) {
+    if let Some((slot, to)) = handover_target(core, call) {
         core.hand_over_slot(slot, to)?;
         call.client.reply_mut().ok();
         return Ok(());
     }
     if matches!(call.command.run, Run::Server(ServerCommand::ClusterSetslot))
         && split.is_none()
-        && admin.replicate_set_slot(call, &words)?
+        && replicate_set_slot(core, call, &words)?
     {
         return Ok(());
     }
-    let slots = admin.cluster.myself().slots.len();
-    let answer = admin.run(&words, client);
+    let slots = core.cluster.myself().slots.len();
+    let answer = run_on_cluster(core, &words, client);
     // After DELSLOTS the keys stay here, even if another core takes their slots.
-    if admin.cluster.myself().slots.len() < slots && call.kind != ServerCommand::ClusterSetslot {
-        admin.replication.break_process_history();
+    if core.cluster.myself().slots.len() < slots && call.kind != ServerCommand::ClusterSetslot {
+        core.replication.break_process_history();
     }
     core.cluster_changed();
     if let (Some(slot), Some(Ok(_)), true) = (split, &answer, call.may_block) {
@@ -202,78 +182,73 @@ fn check_reachable(keys: &Databases, slot: Slot, cluster_databases: u32) -> Comm
     }
 }
 
-impl ClusterAdmin<'_> {
-    /// Has the state machine run a subcommand; `None` if it does not know these words.
-    fn run(
-        &mut self,
-        words: &[&str],
-        client: cluster::Client<'_>,
-    ) -> Option<Result<cluster::Reply, cluster::CommandError>> {
-        self.cluster.command(words, &CoreKeys(self.data.keys()), client, self.env.bus_now())
-    }
+/// Has the state machine run a subcommand; `None` if it does not know these words.
+fn run_on_cluster(
+    core: &mut Core,
+    words: &[&str],
+    client: cluster::Client<'_>,
+) -> Option<Result<cluster::Reply, cluster::CommandError>> {
+    core.cluster.command(words, &CoreKeys(core.data.keys()), client, core.env.bus_now())
+}
 
-    /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
-    /// whether the client now waits for their acknowledgements.
-    fn replicate_set_slot(&mut self, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
-        let is_streamed = self.replication.streams_set_slot();
-        let is_unconnected = self.cluster.has_replicas() && self.replication.replicas().len() == 0;
-        if self.cluster.myself().is_replica() || !is_streamed && !is_unconnected {
-            return Ok(false);
-        }
-        let refused = |e: cluster::CommandError| Error::text(e.to_string());
-        let (slot, action) = self.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
-        let keys = self.data.keys().total_in_slot(slot) as u64;
-        self.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
-        stream_set_slot(self.replication, slot, action);
-        let replicas = self.replication.replicas().applying_set_slot();
-        let is_party = self.cluster.serves(slot)
-            || self.cluster.importing_from(slot).is_some()
-            || matches!(action, SetSlot::Importing(_));
-        let is_online = !is_party || self.replication.electable_replicas_have(self.cluster, 0);
-        // A transaction cannot wait.
-        if replicas == 0 && is_online || !call.may_block {
-            return Ok(false);
-        }
-        // A replica that must synchronize first needs longer.
-        let usual_ms = if is_online {
-            SET_SLOT_TIMEOUT_MS
-        } else {
-            u64::from(self.env.config().replication.repl_timeout) * 1000
-        };
-        let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
-        let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
-        let wait = Wait {
-            session: call.client.session(),
-            reply_seq: None,
-            offset: self.replication.offset(),
-            process_offset: None,
-            replicas,
-            deadline_ms: Some(self.env.now_ms().saturating_add(timeout_ms)),
-            kind: WaitKind::SetSlot {
-                words: words.iter().map(|word| (*word).to_owned()).collect(),
-                is_party,
-            },
-        };
-        self.replication.begin_wait(wait);
-        call.client.block();
-        Ok(true)
+/// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
+/// whether the client now waits for their acknowledgements.
+fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
+    let is_streamed = core.replication.streams_set_slot();
+    let is_unconnected = core.cluster.has_replicas() && core.replication.replicas().len() == 0;
+    if core.cluster.myself().is_replica() || !is_streamed && !is_unconnected {
+        return Ok(false);
     }
+    let refused = |e: cluster::CommandError| Error::text(e.to_string());
+    let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
+    let keys = core.data.keys().total_in_slot(slot) as u64;
+    core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
+    stream_set_slot(&mut core.replication, slot, action);
+    let replicas = core.replication.replicas().applying_set_slot();
+    let is_party = core.cluster.serves(slot)
+        || core.cluster.importing_from(slot).is_some()
+        || matches!(action, SetSlot::Importing(_));
+    let is_online = !is_party || core.replication.electable_replicas_have(&mut core.cluster, 0);
+    // A transaction cannot wait.
+    if replicas == 0 && is_online || !call.may_block {
+        return Ok(false);
+    }
+    // A replica that must synchronize first needs longer.
+    let usual_ms = if is_online {
+        SET_SLOT_TIMEOUT_MS
+    } else {
+        u64::from(core.env.config().replication.repl_timeout) * 1000
+    };
+    let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
+    let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
+    let wait = Wait {
+        session: call.client.session(),
+        reply_seq: None,
+        offset: core.replication.offset(),
+        process_offset: None,
+        replicas,
+        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
+        kind: WaitKind::SetSlot { words: words.iter().map(|word| (*word).to_owned()).collect(), is_party },
+    };
+    core.replication.begin_wait(wait);
+    call.client.block();
+    Ok(true)
+}
 
-    /// The slot and the sibling, if this is SETSLOT NODE for a slot that this core serves and has keys in. The slot is then
-    /// handed over with its keys, so no MIGRATE is needed before.
-    fn handover_target(&self, call: &Call<'_>) -> Option<(Slot, u16)> {
-        let words = call.args;
-        if words.len() != 5 || !words.is(1, "setslot") || !words.is(3, "node") {
-            return None;
-        }
-        let slot = slot_argument(call, 2).ok()?;
-        let to = NodeId::from_bytes(words[4]).ok()?;
-        let sibling = self.mesh.core_of(to)?;
-        let cluster = &*self.cluster;
-        let mine = sibling != self.env.index() && cluster.owner(slot) == Owner::Me;
-        (mine && self.data.keys().total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
-            .then_some((slot, sibling))
+/// The slot and the sibling, if this is SETSLOT NODE for a slot that this core serves and has keys in. The slot is then
+/// handed over with its keys, so no MIGRATE is needed before.
+fn handover_target(core: &Core, call: &Call<'_>) -> Option<(Slot, u16)> {
+    let words = call.args;
+    if words.len() != 5 || !words.is(1, "setslot") || !words.is(3, "node") {
+        return None;
     }
+    let slot = slot_argument(call, 2).ok()?;
+    let to = NodeId::from_bytes(words[4]).ok()?;
+    let sibling = core.mesh.core_of(to)?;
+    let cluster = &core.cluster;
+    let mine = sibling != core.env.index() && cluster.owner(slot) == Owner::Me;
+    (mine && core.data.keys().total_in_slot(slot) > 0 && cluster.check_handover(&[slot], to).is_ok())
+        .then_some((slot, sibling))
 }
 
 /// Sends a SETSLOT to the replicas, if they follow it.
@@ -292,12 +267,12 @@ pub fn stream_set_slot(replication: &mut Replication, slot: Slot, action: SetSlo
 pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) -> Result<(), Error> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-        check_not_migrating(core.cluster_admin().migration, slot)?;
+        check_not_migrating(&core.migration, slot)?;
     }
     let client = cluster::Client { description: "", is_master: false };
-    let answer = core.cluster_admin().run(&words, client);
+    let answer = run_on_cluster(core, &words, client);
     core.cluster_changed();
-    let ClusterAdmin { clients, node, .. } = core.cluster_admin();
+    let Core { clients, node, .. } = core;
     if let Some(client) = clients.of_mut(session) {
         client.await_save(node.nodes_file.save_to_await());
     }
@@ -310,7 +285,7 @@ pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) ->
 /// CLUSTER INFO
 pub fn info(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let (mut text, mut fields) = (core.cluster.info_text(), Fields::default());
-    core.migration_info().add_tasks(&mut fields);
+    core.migration.add_tasks(&mut fields);
     fields.write(&mut text);
     call.client.reply_mut().verbatim("txt", &text);
     Ok(())

@@ -5,30 +5,19 @@ use cluster::Cluster;
 use crate::process::env::Env;
 use crate::telemetry::Fields;
 
-view! {
-    /// Reads the links.
-    pub struct ClusterInfo<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-    }
-    pub fn cluster_info(&self);
+/// The number of bus links, and who may open one.
+pub fn add_connections(cluster: &Cluster, fields: &mut Fields) {
+    fields.sum("cluster_connections", cluster.links_view().len());
+    fields.first("ringmaster_bus_access", cluster.bus_access());
+    fields.sum("ringmaster_bus_refused_links", cluster.refused_links());
 }
 
-impl ClusterInfo<'_> {
-    /// The number of bus links, and who may open one.
-    pub fn add_connections(&self, fields: &mut Fields) {
-        fields.sum("cluster_connections", self.cluster.links_view().len());
-        fields.first("ringmaster_bus_access", self.cluster.bus_access());
-        fields.sum("ringmaster_bus_refused_links", self.cluster.refused_links());
-    }
+/// Section Cluster. `for_ingress`: the client that asks is connected to the ingress port.
+pub fn add_cluster(env: &Env, for_ingress: bool, fields: &mut Fields) {
+    fields.first("cluster_enabled", i32::from(!env.is_standalone_for(for_ingress)));
+}
 
-    /// Section Cluster. `for_ingress`: the client that asks is connected to the ingress port.
-    pub fn add_cluster(&self, for_ingress: bool, fields: &mut Fields) {
-        fields.first("cluster_enabled", i32::from(!self.env.is_standalone_for(for_ingress)));
-    }
-
-    /// The memory of the send buffers of the links, in bytes.
-    pub fn link_memory(&self) -> u64 {
-        self.cluster.links_view().iter().map(|link| link.send_buffer as u64).sum()
-    }
+/// The memory of the send buffers of the links, in bytes.
+pub fn link_memory(cluster: &Cluster) -> u64 {
+    cluster.links_view().iter().map(|link| link.send_buffer as u64).sum()
 }

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
-use cluster::{Cluster, LinkId, Save, Write};
+use cluster::{LinkId, Save, Write};
 use config::durable::{Replacement, write_atomically};
 use config::reason;
 use runtime::log::warning;
@@ -26,74 +26,19 @@ use crate::client::Clients;
 use crate::client::connection::{Client, Role};
 use crate::cluster_node::nodes_file_state::{HeldMessage, Synced};
 use crate::cluster_node::{ClusterNode, quick_file, unsynced_file};
-use crate::mesh::Mesh;
+use crate::core::Core;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::folders;
-use crate::scheduler::Scheduler;
 
-view! {
-    /// Saves `nodes.conf`, and sends what has waited for it.
-    pub struct NodesWriter<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        cluster: &'a mut Cluster,
-        node: &'a mut ClusterNode,
-    }
-    pub fn nodes_writer(&mut self);
-}
-
-impl NodesWriter<'_> {
-    /// Saves the state of the cluster state machine as durably as `save` says.
-    pub fn save_nodes_conf(&mut self, save: Save) {
-        // A change that waits for an fsync must outlive a kill meanwhile, like any other: the node acts on it already.
-        for save in [Save::Soon, Save::Durable].into_iter().filter(|step| *step <= save) {
-            let write = self.node.nodes_file.request(save);
-            self.write_nodes_conf(write);
-        }
+impl ClusterNode {
+    fn failed_save(&mut self, clients: &mut Clients, e: &io::Error) {
+        self.nodes_file.retry_save();
+        self.failed_nodes_conf(clients, e);
     }
 
-    /// Syncs changes to disk that nothing waits for.
-    pub fn sync_nodes_conf(&mut self) {
-        let write = self.node.nodes_file.request_sync();
-        self.write_nodes_conf(write);
-    }
-
-    fn path(&self) -> PathBuf {
-        folders::cluster_file(self.env.config(), self.env.location())
-    }
-
-    fn write_nodes_conf(&mut self, write: Write) {
-        if write == Write::Nothing {
-            return;
-        }
-        let (file, content) = (self.path(), self.cluster.nodes_conf());
-        if write == Write::Soon {
-            if let Err(e) = self.node.nodes_file.write_unsynced(&file, &content) {
-                self.failed_nodes_conf(&e);
-            }
-            return;
-        }
-        // The event loop owns the ring and must submit the fsync.
-        self.scheduler.keep_awake();
-        if self.node.nodes_file.begin_quick_save(&file, &content) {
-            return probe::mark(Mark::ClusterStateIsSavedQuickly);
-        }
-        match Replacement::write(&file, content.as_bytes()) {
-            Ok(new) => self.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes())),
-            Err(e) => self.failed_save(&e),
-        }
-    }
-
-    fn failed_save(&mut self, e: &io::Error) {
-        self.node.nodes_file.retry_save();
-        self.failed_nodes_conf(e);
-    }
-
-    fn failed_nodes_conf(&mut self, e: &io::Error) {
-        if self.node.nodes_file.write_failed() {
+    fn failed_nodes_conf(&mut self, clients: &mut Clients, e: &io::Error) {
+        if self.nodes_file.write_failed() {
             warning!(
                 "Could not write the cluster configuration file: {}. This node stops announcing changes and \
                  keeps retrying.",
@@ -102,74 +47,115 @@ impl NodesWriter<'_> {
         }
         // Their replies are written already, and would confirm what is not saved.
         let waits = |client: &&Client| {
-            client.role() == Role::Client && !self.node.nodes_file.has_saved(client.awaited_save())
+            client.role() == Role::Client && !self.nodes_file.has_saved(client.awaited_save())
         };
-        let waiting: Vec<u32> = self.clients.iter().filter(waits).map(Client::index).collect();
-        waiting.into_iter().for_each(|index| self.clients.close(index));
+        let waiting: Vec<u32> = clients.iter().filter(waits).map(Client::index).collect();
+        waiting.into_iter().for_each(|index| clients.close(index));
     }
+}
 
-    /// Sends a message to a sibling as soon as the changes that it announces are on disk.
-    pub fn send_when_saved(&mut self, core: u16, message: impl Into<SizedMessage>) {
-        self.send_or_hold(HeldMessage::Message(core, message.into()));
+/// Saves the state of the cluster state machine as durably as `save` says.
+pub fn save_nodes_conf(core: &mut Core, save: Save) {
+    // A change that waits for an fsync must outlive a kill meanwhile, like any other: the node acts on it already.
+    for save in [Save::Soon, Save::Durable].into_iter().filter(|step| *step <= save) {
+        let write = core.node.nodes_file.request(save);
+        write_nodes_conf(core, write);
     }
+}
 
-    /// Like [`NodesWriter::send_when_saved`], for a packet to another node.
-    pub fn send_packet_when_saved(&mut self, link: LinkId, bytes: Bytes) {
-        self.send_or_hold(HeldMessage::Packet(link, bytes));
+/// Syncs changes to disk that nothing waits for.
+pub fn sync_nodes_conf(core: &mut Core) {
+    let write = core.node.nodes_file.request_sync();
+    write_nodes_conf(core, write);
+}
+
+fn nodes_conf_path(env: &Env) -> PathBuf {
+    folders::cluster_file(env.config(), env.location())
+}
+
+fn write_nodes_conf(core: &mut Core, write: Write) {
+    if write == Write::Nothing {
+        return;
     }
-
-    fn send_or_hold(&mut self, held: HeldMessage) {
-        if let Some(held) = self.node.nodes_file.pass_or_hold(held) {
-            self.send_held(held);
+    let (file, content) = (nodes_conf_path(&core.env), core.cluster.nodes_conf());
+    if write == Write::Soon {
+        if let Err(e) = core.node.nodes_file.write_unsynced(&file, &content) {
+            core.node.failed_nodes_conf(&mut core.clients, &e);
         }
+        return;
     }
+    // The event loop owns the ring and must submit the fsync.
+    core.scheduler.keep_awake();
+    if core.node.nodes_file.begin_quick_save(&file, &content) {
+        return probe::mark(Mark::ClusterStateIsSavedQuickly);
+    }
+    match Replacement::write(&file, content.as_bytes()) {
+        Ok(new) => core.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes())),
+        Err(e) => core.node.failed_save(&mut core.clients, &e),
+    }
+}
 
-    fn send_held(&mut self, held: HeldMessage) {
-        match held {
-            HeldMessage::Message(core, message) => self.mesh.send(core, message),
-            HeldMessage::Packet(link, bytes) => {
-                if let Some(backlog) = self.node.bus.send(link, bytes) {
-                    self.cluster.set_link_backlog(link, backlog);
-                }
+/// Sends a message to a sibling as soon as the changes that it announces are on disk.
+pub fn send_when_saved(core: &mut Core, core_index: u16, message: impl Into<SizedMessage>) {
+    send_or_hold(core, HeldMessage::Message(core_index, message.into()));
+}
+
+/// Like [`send_when_saved`], for a packet to another node.
+pub fn send_packet_when_saved(core: &mut Core, link: LinkId, bytes: Bytes) {
+    send_or_hold(core, HeldMessage::Packet(link, bytes));
+}
+
+fn send_or_hold(core: &mut Core, held: HeldMessage) {
+    if let Some(held) = core.node.nodes_file.pass_or_hold(held) {
+        send_held(core, held);
+    }
+}
+
+fn send_held(core: &mut Core, held: HeldMessage) {
+    match held {
+        HeldMessage::Message(core_index, message) => core.mesh.send(core_index, message),
+        HeldMessage::Packet(link, bytes) => {
+            if let Some(backlog) = core.node.bus.send(link, bytes) {
+                core.cluster.set_link_backlog(link, backlog);
             }
         }
     }
+}
 
-    /// Handles the result of an fsync.
-    pub fn synced_nodes_conf(&mut self, result: i32) {
-        match self.node.nodes_file.end_fsync(result) {
-            Ok(Some(Synced::Saved)) => self.saved_nodes_conf(),
-            Ok(Some(Synced::Replaced(checksum))) => {
-                let file = self.path();
-                self.node.nodes_file.renew_side_files(&file, checksum);
-            }
-            Ok(None) => {}
-            Err(e) => self.failed_save(&e),
+/// Handles the result of an fsync.
+pub fn synced_nodes_conf(core: &mut Core, result: i32) {
+    match core.node.nodes_file.end_fsync(result) {
+        Ok(Some(Synced::Saved)) => saved_nodes_conf(core),
+        Ok(Some(Synced::Replaced(checksum))) => {
+            let file = nodes_conf_path(&core.env);
+            core.node.nodes_file.renew_side_files(&file, checksum);
         }
+        Ok(None) => {}
+        Err(e) => core.node.failed_save(&mut core.clients, &e),
     }
+}
 
-    /// Completes a save: sends what waited for it, and saves the changes made meanwhile.
-    fn saved_nodes_conf(&mut self) {
-        if self.node.nodes_file.write_succeeded() {
-            warning!("The cluster configuration file can be written again.");
-        }
-        let write = self.node.nodes_file.complete_save();
-        while let Some(held) = self.node.nodes_file.next_released() {
-            self.send_held(held);
-        }
-        self.write_nodes_conf(write);
+/// Completes a save: sends what waited for it, and saves the changes made meanwhile.
+fn saved_nodes_conf(core: &mut Core) {
+    if core.node.nodes_file.write_succeeded() {
+        warning!("The cluster configuration file can be written again.");
     }
+    let write = core.node.nodes_file.complete_save();
+    while let Some(held) = core.node.nodes_file.next_released() {
+        send_held(core, held);
+    }
+    write_nodes_conf(core, write);
+}
 
-    /// Writes and syncs all changes, blocking. For the end of the process.
-    pub fn finish_nodes_conf(&mut self) {
-        if self.node.nodes_file.abandon_save() {
-            match write_atomically(&self.path(), self.cluster.nodes_conf().as_bytes()) {
-                Ok(()) => {
-                    unsynced_file::remove(&self.path());
-                    quick_file::remove(&self.path());
-                }
-                Err(e) => warning!("Could not write the cluster configuration file: {}", reason(&e)),
+/// Writes and syncs all changes, blocking. For the end of the process.
+pub fn finish_nodes_conf(core: &mut Core) {
+    if core.node.nodes_file.abandon_save() {
+        match write_atomically(&nodes_conf_path(&core.env), core.cluster.nodes_conf().as_bytes()) {
+            Ok(()) => {
+                unsynced_file::remove(&nodes_conf_path(&core.env));
+                quick_file::remove(&nodes_conf_path(&core.env));
             }
+            Err(e) => warning!("Could not write the cluster configuration file: {}", reason(&e)),
         }
     }
 }

@@ -3,34 +3,20 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use cluster::{Cluster, Seed};
+use cluster::Seed;
 use runtime::executor;
 use runtime::log::{verbose, warning};
 
-use crate::cluster_node::ClusterNode;
 use crate::core::Core;
-use crate::process::env::Env;
-use crate::scheduler::Scheduler;
 
 /// Time between lookups while the cluster is down, ms.
 const RETRY_MS: u64 = 1000;
 /// The same while it serves. A peer may be missing for days.
 const SLOW_RETRY_MS: u64 = 3000;
 
-view! {
-    /// Meets the addresses of the seeds.
-    pub struct SeedFinder<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        cluster: &'a mut Cluster,
-        node: &'a mut ClusterNode,
-    }
-    pub fn seed_finder(&mut self);
-}
-
 /// Starts to look up all seeds if that is due.
 pub fn meet_seeds(core: &mut Core) {
-    let SeedFinder { env, cluster, node, .. } = core.seed_finder();
+    let Core { env, cluster, node, .. } = core;
     let (seeds, is_first) = (&env.config().ringmaster.cluster_seeds, node.seeds_due == 0);
     if seeds.is_empty() || env.bus_now() < node.seeds_due || !(is_first || cluster.misses_peers()) {
         return;
@@ -44,8 +30,8 @@ pub fn meet_seeds(core: &mut Core) {
 async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
     for Seed { host: name, ports } in seeds {
         let addresses = executor::resolve_all(&name).await;
-        let mut core = core.borrow_mut();
-        let SeedFinder { env, scheduler, cluster, .. } = core.seed_finder();
+        let core = &mut *core.borrow_mut();
+        let Core { env, scheduler, cluster, .. } = core;
         let ports = ports.unwrap_or((env.config().main_port(), env.process().cores()[0].bus_port()));
         let now = env.bus_now();
         match addresses {
@@ -55,7 +41,7 @@ async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
         }
         scheduler.wake_cron_before(cluster.next_deadline());
     }
-    let mut core = core.borrow_mut();
-    let SeedFinder { env, cluster, node, .. } = core.seed_finder();
+    let core = &mut *core.borrow_mut();
+    let Core { env, cluster, node, .. } = core;
     node.seeds_due = env.bus_now() + if cluster.is_ok() { SLOW_RETRY_MS } else { RETRY_MS };
 }

@@ -7,6 +7,8 @@ use cluster::{ClientTransport, Owner};
 
 use super::route::{self, KeysPresent, Route, RouteFlags};
 use super::unsynced_file;
+use crate::cluster_node::maintenance::notify::notify_of_slot_moves;
+use crate::cluster_node::nodes_file::{save_nodes_conf, sync_nodes_conf, synced_nodes_conf};
 use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::process::listeners::ListenerKind;
@@ -99,7 +101,7 @@ fn a_move_that_fails_is_still_told_with_its_end() {
     let mut pushes_at = |now, exports| {
         let is_exporting = |slot: Slot| exports && slot.number() < 3;
         if let Some(moves) = core.maintenance.check_slots(&core.cluster, now, exports, is_exporting) {
-            core.maintenance_notifier().notify_of_slot_moves(moves);
+            notify_of_slot_moves(&mut core, moves);
         }
         core.output(client)
     };
@@ -133,7 +135,7 @@ fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick(
     let finish_save = |core: &mut Core| {
         let mut fsyncs = 0;
         while !core.node.nodes_file.has_saved(core.node.nodes_file.save_to_await()) {
-            core.nodes_writer().synced_nodes_conf(0);
+            synced_nodes_conf(core, 0);
             fsyncs += 1;
         }
         fsyncs
@@ -141,15 +143,15 @@ fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick(
     let save_after = |core: &mut Core, line: &str| {
         let client = core.connect();
         core.request(client, line);
-        core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
+        save_nodes_conf(core, cluster::Save::Durable);
         finish_save(core)
     };
     let assign = |slot| format!("CLUSTER SETSLOT {slot} NODE {id}");
     assert_eq!(save_after(core, "CLUSTER DELSLOTS 1 2 3 4"), 2);
     assert_eq!([1, 2].map(|slot| save_after(core, &assign(slot))), [2, 1]);
     assert_ne!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
-    core.nodes_writer().sync_nodes_conf();
-    (0..2).for_each(|_| core.nodes_writer().synced_nodes_conf(0));
+    sync_nodes_conf(core);
+    (0..2).for_each(|_| synced_nodes_conf(core, 0));
     assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
     assert_eq!([3, 4].map(|slot| save_after(core, &assign(slot))), [1, 1]);
     // A power failure.
@@ -164,13 +166,13 @@ fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick(
 fn a_change_that_waits_for_its_fsync_outlives_a_kill() {
     let folder = TestFolder::new();
     let core = &mut Core::for_test_with(|config| config.general.dir = folder.0.display().to_string());
-    core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
-    (0..2).for_each(|_| core.nodes_writer().synced_nodes_conf(0));
+    save_nodes_conf(core, cluster::Save::Durable);
+    (0..2).for_each(|_| synced_nodes_conf(core, 0));
     // The second change comes while the first is being synced.
     for slot in ["1", "2"] {
         let client = cluster::Client { description: "", is_master: false };
         core.cluster.command(&["delslots", slot], &NoKeys, client, core.env.bus_now());
-        core.nodes_writer().save_nodes_conf(cluster::Save::Durable);
+        save_nodes_conf(core, cluster::Save::Durable);
     }
     let file = folder.0.join("nodes.conf");
     unsynced_file::recover(&file).unwrap();

@@ -10,13 +10,17 @@ use runtime::log;
 use runtime::log::Level;
 
 use crate::client::pause::{PauseReason, PauseScope};
+use crate::cluster_node::maintenance::notify::{notify_of_failover, notify_of_slot_moves};
+use crate::cluster_node::nodes_file::{
+    save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
+};
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::own_address;
 use crate::process::settings;
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-use crate::{blocking, cluster_node, keyspace, migration, replication, storage};
+use crate::{blocking, cluster_node, keyspace, migration, pubsub, replication, storage};
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
@@ -31,13 +35,13 @@ impl Core {
             self.node.warn_of_open_bus(&self.cluster);
         }
         self.cluster_changed();
-        self.nodes_writer().sync_nodes_conf();
+        sync_nodes_conf(self);
         cluster_node::meet_seeds(self);
         let is_exporting = |slot| self.migration.is_exporting(slot);
         if let Some(moves) =
             self.maintenance.check_slots(&self.cluster, now, self.migration.has_exports(), is_exporting)
         {
-            self.maintenance_notifier().notify_of_slot_moves(moves);
+            notify_of_slot_moves(self, moves);
         }
     }
 
@@ -76,11 +80,11 @@ impl Core {
             }
             Effect::Sibling { to, message } => {
                 if let Some(core) = self.mesh.core_of(to) {
-                    self.nodes_writer().send_when_saved(core, || Message::Cluster(Box::new(message.clone())));
+                    send_when_saved(self, core, || Message::Cluster(Box::new(message.clone())));
                 }
             }
             Effect::Connect { link, ip, port } => cluster_node::connect_link(self, link, ip, port),
-            Effect::Send { link, bytes } => self.nodes_writer().send_packet_when_saved(link, bytes),
+            Effect::Send { link, bytes } => send_packet_when_saved(self, link, bytes),
             Effect::Close { link } => self.node.close_link(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
             Effect::DeleteKeys(_) | Effect::ReportKeys { .. } if self.loading.is_loading() => {}
@@ -114,28 +118,28 @@ impl Core {
             }
             Effect::ResumeClients => {
                 self.scripting.postpone_pause(None);
-                self.maintenance_notifier().notify_of_failover(false);
+                notify_of_failover(self, false);
                 self.pause.stop(PauseReason::Failover);
                 self.update_expired_keys_mode();
                 self.resume_paused();
             }
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => {
                 self.node.forget_promotion();
-                self.confirmer().stop_confirming();
+                replication::stop_confirming(self);
                 // What a suspended script has written is in no stream, so the offset does not describe the data.
                 let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands();
                 if !self.replication.is_replica() {
                     self.scripting.note_demotion(has_diverged);
                 }
                 replication::follow(self, ip, port, full_sync || has_diverged);
-                self.publisher().shard_changed();
+                pubsub::shard_changed(self);
             }
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
                 replication::unfollow(self);
                 // The old master may have synced keys that it had imported.
                 self.aof.hurry();
-                self.confirmer().await_end_of_lease();
+                replication::await_end_of_lease(self);
                 self.node.hold_replies_until_saved();
                 self.node.note_promotion(self.env.bus_now());
             }
@@ -143,15 +147,15 @@ impl Core {
             Effect::Module { .. } => {}
             Effect::SlotsReleased(slots) => {
                 self.telemetry.reset_slots(&slots);
-                self.publisher().slots_released(&slots);
+                pubsub::slots_released(self, &slots);
             }
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
             Effect::Publish { channel, message, sharded, forward } => {
                 let kind = if sharded { Kind::Shard } else { Kind::Channel };
                 let message = message.into();
-                self.publisher().publish_here(kind, &channel, &message, Audience::All);
+                pubsub::publish_here(self, kind, &channel, &message, Audience::All);
                 if forward {
-                    self.publisher().publish_to_siblings(kind, &channel, &message);
+                    pubsub::publish_to_siblings(self, kind, &channel, &message);
                 }
             }
         }
@@ -160,14 +164,14 @@ impl Core {
     /// Pauses writes for a manual failover, and reports the offset at which the replica may take over.
     pub fn pause_for_failover(&mut self, until: u64) {
         self.close_gate();
-        self.maintenance_notifier().notify_of_failover(true);
+        notify_of_failover(self, true);
         // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
         let now = self.env.bus_now();
         let until = self.env.now_ms() + until.saturating_sub(now);
-        let scope = if self.confirmer().give_up_lease() { PauseScope::Keys } else { PauseScope::Writes };
+        let scope = if replication::give_up_lease(self) { PauseScope::Keys } else { PauseScope::Writes };
         self.pause.start(PauseReason::Failover, until, scope, self.env.now_ms());
         self.update_expired_keys_mode();
-        self.confirmer().report_pause();
+        replication::report_pause(self);
     }
 
     /// Tells the cluster state machine which nodes are cores of this process.
@@ -242,7 +246,7 @@ impl Core {
                 _ => None,
             });
             if let Some(save) = saves.max() {
-                self.nodes_writer().save_nodes_conf(save);
+                save_nodes_conf(self, save);
             }
             effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));
             self.settle_loaded_aof();
@@ -259,7 +263,7 @@ impl Core {
         if self.mesh.node_id(self.env.index()) != id {
             self.mesh.set_node_id(self.env.index(), id);
             for core in self.mesh.siblings() {
-                self.nodes_writer().send_when_saved(core, || Message::Identity(id));
+                send_when_saved(self, core, || Message::Identity(id));
             }
             self.announce_siblings();
         }

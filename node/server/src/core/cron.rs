@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::keyspace::expiry::{expire, free};
 use crate::scheduler::INTERVAL;
 use crate::scheduler::idle_sleep::idle_sleep;
-use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tls};
+use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tls, tracking};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -102,7 +102,7 @@ impl Core {
         if !self.loading.is_loading() && is_whole {
             storage::begin_due_aof_rewrite(self);
         }
-        self.invalidator().limit_tracking();
+        tracking::limit_tracking(self);
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);
         self.clients.judge_load(&self.env, self.telemetry.busy_share());

@@ -25,11 +25,13 @@ use runtime::ring::{ClientRing, Completion, Op, Wait};
 use crate::client::affinity;
 use crate::client::permissions;
 use crate::client::sockets::{self, Acceptor, Flusher};
+use crate::cluster_node::nodes_file::{finish_nodes_conf, synced_nodes_conf};
 use crate::core::Core;
-use crate::prefetch;
 use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
+use crate::storage::aof::commit::{close_aof, commit_aof, finish_commit_sync};
 use crate::{ingress, replication, search, shutdown};
+use crate::{prefetch, tracking};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
 const SLICE_INTERVAL_NS: u64 = 500_000;
@@ -89,11 +91,11 @@ impl EventLoop {
         // The other cores of these pieces may have logged their shares.
         core.close_gate();
         self.acceptor.shut();
-        core.nodes_writer().finish_nodes_conf();
-        core.committer().close();
+        finish_nodes_conf(core);
+        close_aof(core);
         let completions: Vec<Completion> = iter::from_fn(|| self.ring.next_completion()).collect();
         sockets::end_sends(core, &mut self.ring, &completions);
-        core.sockets().end_tls_sessions();
+        core.clients.end_tls_sessions();
     }
 
     /// Handles completions and messages and queues replies. Returns whether anything arrived.
@@ -135,9 +137,9 @@ impl EventLoop {
             core.serve_blocked();
         }
         if core.tracking.has_pending_broadcasts() {
-            core.invalidator().broadcast();
+            tracking::broadcast(core);
         }
-        core.sockets().start_receives(&mut self.ring);
+        core.clients.start_receives(&mut self.ring);
         self.commit(core);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
@@ -171,7 +173,7 @@ impl EventLoop {
             }
             core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
             let offset = core.replication.offset();
-            if core.committer().commit(&mut self.ring, offset) {
+            if commit_aof(core, &mut self.ring, offset) {
                 replication::answer_waits(core);
             }
             // One of these steps may have closed the gate, and so have run further commands.
@@ -196,15 +198,19 @@ impl EventLoop {
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
             if batch.len() > 1 {
-                core.prefetcher().prefetch_received(batch.iter().map(|completion| ring.bytes(completion)));
+                prefetch::prefetch_received(
+                    &core.cluster,
+                    &core.data,
+                    batch.iter().map(|completion| ring.bytes(completion)),
+                );
             }
             for completion in batch {
                 match completion.token.op {
                     Op::Recv => sockets::received(core, ring, completion),
-                    Op::Accept => self.acceptor.accepted(core.admitter(), ring, completion),
-                    Op::Sync => core.committer().finish_sync(completion.token.index, completion.result),
+                    Op::Accept => self.acceptor.accepted(core, ring, completion),
+                    Op::Sync => finish_commit_sync(core, completion.token.index, completion.result),
                     Op::SyncNodes => {
-                        core.nodes_writer().synced_nodes_conf(completion.result);
+                        synced_nodes_conf(core, completion.result);
                         replication::apply_kept_stream(core);
                     }
                     Op::Send | Op::Wake | Op::WakeSent | Op::Cancel | Op::Operation => {}

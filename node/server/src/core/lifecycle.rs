@@ -4,14 +4,16 @@ use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use config::Config;
 
+use crate::blocking::unblock::remove_blocked;
 use crate::client::connection::Client;
 use crate::client::limits;
 use crate::client::pause::Throttle;
 use crate::client::transaction::Transaction;
 use crate::core::Core;
+use crate::exec::admission::owner_refuses_commands;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor;
-use crate::{eviction, migration, pubsub, replication, scripts, tls, tracking};
+use crate::{eviction, ingress, migration, pubsub, replication, scripts, tls, tracking};
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.
@@ -22,12 +24,12 @@ impl Core {
             limits::count_clients(self);
         }
         self.scripting.set_memory_limit(config.limits.lua_memory_limit);
-        self.tls_reloader().adopt(tls::settings(&config));
+        self.tls.adopt(&self.env, tls::settings(&config));
         self.env.set_config(version, config);
         self.eviction.apply_config(&self.env);
         self.update_recording();
         self.update_event_recording();
-        self.invalidator().limit_tracking();
+        tracking::limit_tracking(self);
         self.update_expired_keys_mode();
         self.replication.count_good_replicas(&self.env);
     }
@@ -35,7 +37,7 @@ impl Core {
     /// Removes the WATCHes and pending blocking commands of `session`.
     pub fn forget_session(&mut self, session: SessionId) {
         self.watch.forget(session);
-        self.waiters().remove_blocked(session);
+        remove_blocked(self, session);
         self.replication.forget_wait(session);
         self.shutdown.forget(session);
         self.update_event_recording();
@@ -52,11 +54,11 @@ impl Core {
         tracking::stop_tracking(self, &mut client);
         replication::forget_client(self, &client);
         for core in client.transaction().into_iter().flat_map(Transaction::watched_siblings) {
-            self.forwarder().forget_remote(&client, *core);
+            ingress::forget_remote(self, &client, *core);
         }
         if client.has_reply_queue() {
             // Commands of this client may be pending on any sibling.
-            self.mesh.siblings().for_each(|core| self.forwarder().forget_remote(&client, core));
+            self.mesh.siblings().for_each(|core| ingress::forget_remote(self, &client, core));
         }
         self.clients.remove(&mut client);
     }
@@ -87,7 +89,7 @@ impl Core {
             || self.migration.may_hold_writes()
             || self.migration.importing_slots().next().is_some()
             || self.cluster.has_open_slots() && self.cluster.myself().is_master();
-        let refuses = self.admission().owner_refuses_commands();
+        let refuses = owner_refuses_commands(self);
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
         self.coordinator.publish_replicas(self.env.process(), self.cluster.has_replicas());
     }

@@ -3,11 +3,13 @@
 use base::prefetch;
 use base::probe::{self, Mark};
 
-use crate::client::affinity;
+use crate::client::log_clients::send_log_client;
 use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
+use crate::client::{affinity, sockets};
 use crate::core::Core;
 use crate::mesh::message::Message;
+use crate::pubsub::monitor::send_to_monitors;
 use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
 
 impl Core {
@@ -42,7 +44,7 @@ impl Core {
                     }
                 }
                 Message::Client(client) => affinity::adopt_client(self, *client),
-                Message::Connection(socket, kind, tls) => self.admitter().admit(kind, tls, socket),
+                Message::Connection(socket, kind, tls) => sockets::admit(self, kind, tls, socket),
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),
                 Message::Handover(handover) => migration::take_handover(self, core, handover),
@@ -54,27 +56,23 @@ impl Core {
                     self.mesh.set_node_id(core, id);
                     self.announce_siblings();
                 }
-                Message::Published(published) => self.publisher().on_published(*published),
+                Message::Published(published) => pubsub::on_published(self, *published),
                 Message::Interests(wants) => pubsub::on_interests(self, core, wants),
-                Message::Monitored { line, here } => self.monitor_feed().send_to_monitors(&line, here),
+                Message::Monitored { line, here } => send_to_monitors(self, &line, here),
                 Message::Broadcast(broadcast) => tracking::add_remote_broadcast(self, &broadcast),
                 Message::EndBroadcast(session) => tracking::end_remote_broadcast(self, session),
                 Message::Redirected { session, target, keys } => {
-                    self.invalidator().on_redirected(session, target, keys.as_deref())
+                    tracking::on_redirected(self, session, target, keys.as_deref())
                 }
-                Message::RedirectBroken(session, target) => {
-                    self.invalidator().break_redirect(session, target)
-                }
-                Message::AllInvalid { in_transaction } => self.invalidator().on_all_invalid(in_transaction),
+                Message::RedirectBroken(session, target) => tracking::break_redirect(self, session, target),
+                Message::AllInvalid { in_transaction } => tracking::on_all_invalid(self, in_transaction),
                 Message::Ask(id, question) => metrics::answer_sibling(self, core, id, question),
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
                 Message::Report(session, reply_seq, report) => {
                     ingress::on_report(self, session, reply_seq, report)
                 }
                 Message::Unblock { session, with_error } => blocking::unblock(self, session, with_error),
-                Message::AskSender(session, serials) => {
-                    self.log_clients().send_log_client(core, session, serials)
-                }
+                Message::AskSender(session, serials) => send_log_client(self, core, session, serials),
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.set_log_client_of(serials, &peer, &name)
                 }
@@ -102,7 +100,7 @@ impl Core {
                     replication::answer_waits(self);
                 }
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
-                Message::SlotsGone(slots) => self.publisher().end_shard_channels(&slots, true),
+                Message::SlotsGone(slots) => pubsub::end_shard_channels(self, &slots, true),
             }
         }
         ingress::run_pieces(self, pieces);

@@ -19,11 +19,7 @@ pub use numa::fetch_memory;
 pub use round::start_if_due;
 use trigger::Trigger;
 
-use crate::keyspace::Data;
-use crate::process::env::Env;
-use crate::scheduler::Scheduler;
-use crate::scripts::Scripting;
-use crate::telemetry::Telemetry;
+use crate::core::Core;
 
 /// The state of defragmentation.
 #[derive(Default)]
@@ -34,22 +30,7 @@ pub struct Defrag {
     walk: Option<(Instant, u32)>,
 }
 
-view! {
-    /// Moves keys and values in memory.
-    pub struct Defragmenter<'a> {
-        env: &'a Env,
-        scheduler: &'a Scheduler,
-        telemetry: &'a mut Telemetry,
-        data: &'a mut Data,
-        scripting: &'a Scripting,
-        defrag: &'a mut Defrag,
-    }
-    pub fn defragmenter(&mut self);
-}
-
-impl Defragmenter<'_> {
-    /// Whether no block may move now.
-    fn must_wait(&self) -> bool {
-        self.scripting.is_busy() || self.scheduler.is_cron_paused()
-    }
+/// Whether no block may move now.
+fn must_wait(core: &Core) -> bool {
+    core.scripting.is_busy() || core.scheduler.is_cron_paused()
 }

@@ -14,12 +14,12 @@ use store::DefragWalk;
 use store::slab::Mover;
 
 use crate::core::Core;
-use crate::defrag::Defragmenter;
+use crate::defrag::must_wait;
 use crate::scheduler::{BACKGROUND_SLICE, INTERVAL};
 
 /// Starts that work if the sibling `from`, which had the `slots`, is on another node.
 pub fn fetch_memory(core: &mut Core, from: u16, slots: Vec<Slot>) {
-    let env = core.defragmenter().env;
+    let env = &core.env;
     let (node, theirs) = (env.location().numa_node(), env.process().cores()[usize::from(from)].numa_node());
     if let Some(node) = node.filter(|_| node != theirs || probe::limit(false, true)) {
         probe::mark(Mark::SlotMemoryFollows);
@@ -28,11 +28,11 @@ pub fn fetch_memory(core: &mut Core, from: u16, slots: Vec<Slot>) {
 }
 
 async fn fetch(core: Rc<RefCell<Core>>, slots: Vec<Slot>, node: usize) {
-    let databases = core.borrow_mut().defragmenter().data.keys().in_use();
+    let databases = core.borrow_mut().data.keys().in_use();
     let walks_of = |db| slots.iter().map(move |slot| (db, DefragWalk::of_slot(*slot)));
     let (mut walks, mut mover) = (databases.into_iter().flat_map(walks_of).peekable(), Mover::of_all());
     while walks.peek().is_some() {
-        if core.borrow_mut().defragmenter().must_wait() {
+        if must_wait(&core.borrow_mut()) {
             executor::sleep(INTERVAL).await;
             continue;
         }
@@ -40,8 +40,8 @@ async fn fetch(core: Rc<RefCell<Core>>, slots: Vec<Slot>, node: usize) {
         while start.elapsed() < BACKGROUND_SLICE
             && let Some((db, walk)) = walks.peek_mut()
         {
-            let mut core = core.borrow_mut();
-            let Defragmenter { data, .. } = core.defragmenter();
+            let core = &mut *core.borrow_mut();
+            let Core { data, .. } = core;
             if !data.keys_mut().of_mut(*db).is_some_and(|keys| keys.defragment(walk, &mut mover)) {
                 walks.next();
             }

@@ -11,8 +11,9 @@ use store::DefragWalk;
 use store::slab::{Evacuation, Mover};
 
 use crate::core::Core;
-use crate::defrag::Defragmenter;
 use crate::defrag::trigger::Waste;
+use crate::defrag::{Defrag, must_wait};
+use crate::process::env::Env;
 use crate::scheduler::INTERVAL;
 
 /// A slice that begins more than this after its time runs longer, to keep the share of defragmentation.
@@ -23,7 +24,7 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(2);
 
 /// Begins a round if the process wastes memory. Called by the cron.
 pub fn start_if_due(core: &mut Core) {
-    let Defragmenter { env, data, defrag, .. } = core.defragmenter();
+    let Core { env, data, defrag, .. } = core;
     // Pages of slots that have moved to a sibling are emptied by that one.
     store::slab::collect();
     if defrag.has_round {
@@ -38,19 +39,19 @@ pub fn start_if_due(core: &mut Core) {
 }
 
 async fn round(core: Rc<RefCell<Core>>, before: Waste) {
-    let measure = || Waste::measure(core.borrow_mut().defragmenter().env).unwrap_or(before);
+    let measure = || Waste::measure(&core.borrow_mut().env).unwrap_or(before);
     purge().await;
     let waste = measure();
-    if core.borrow_mut().defragmenter().begin_walk(waste) {
+    if begin_walk(&mut core.borrow_mut(), waste) {
         walk(&core).await;
         while Evacuation::end_some() {
             executor::yield_now().await;
         }
-        core.borrow_mut().defragmenter().end_walk();
+        end_walk(&mut core.borrow_mut());
         purge().await;
     }
     let (after, mut core) = (measure(), core.borrow_mut());
-    let Defragmenter { env, defrag, .. } = core.defragmenter();
+    let Core { env, defrag, .. } = &mut *core;
     defrag.trigger.round_ended(before, after, env.bus_now());
     defrag.has_round = false;
 }
@@ -66,10 +67,10 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
     let mut evacuation = Evacuation::default();
     in_slices(core, |_| evacuation.choose_some()).await?;
     let mut mover = if probe::limit(0, 1) == 0 { Mover::new(allocator::is_sparse) } else { Mover::of_all() };
-    let databases = core.borrow_mut().defragmenter().data.keys().in_use();
+    let databases = core.borrow_mut().data.keys().in_use();
     for db in databases {
         let mut walk = DefragWalk::default();
-        let step = |Defragmenter { telemetry, data, .. }: &mut Defragmenter<'_>| {
+        let step = |Core { telemetry, data, .. }: &mut Core| {
             let keys = data.keys_mut().of_mut(db);
             let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, &mut mover));
             if mover.hits > 0 {
@@ -85,20 +86,19 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
 }
 
 /// Calls `step` until it returns false, with pauses. `None` if defragmentation was turned off.
-async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Defragmenter<'_>) -> bool) -> Option<()> {
+async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Core) -> bool) -> Option<()> {
     let (mut adjusted, mut due) = (Instant::now(), Instant::now());
     loop {
         let pause = {
-            let mut core = core.borrow_mut();
-            let mut work = core.defragmenter();
-            if !work.env.config().defrag.is_on || work.env.process().is_stopping() {
+            let core = &mut *core.borrow_mut();
+            if !core.env.config().defrag.is_on || core.env.process().is_stopping() {
                 return None;
             }
             if adjusted.elapsed() >= INTERVAL {
                 adjusted = Instant::now();
-                work.raise_effort();
+                core.defrag.raise_effort(&core.env);
             }
-            let Some(pause) = work.slice(due.elapsed(), &mut step) else { return Some(()) };
+            let Some(pause) = run_slice(core, due.elapsed(), &mut step) else { return Some(()) };
             pause
         };
         due = Instant::now() + pause;
@@ -106,48 +106,46 @@ async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Defragmenter<
     }
 }
 
-impl Defragmenter<'_> {
-    /// Returns false if no key has to be moved.
-    fn begin_walk(&mut self, waste: Waste) -> bool {
-        let config = &self.env.config().defrag;
-        self.defrag.walk = waste.needs_walk(config).then(|| (Instant::now(), waste.effort(config)));
-        self.defrag.walk.is_some()
-    }
-
-    fn end_walk(&mut self) {
-        if let Some((since, _)) = self.defrag.walk.take() {
-            self.telemetry.note_defrag_walk(since.elapsed(), 0);
-        }
-    }
-
+impl Defrag {
     /// As in Redis, the effort does not fall with the waste, or a round would take ever longer to end.
-    fn raise_effort(&mut self) {
-        let config = &self.env.config().defrag;
-        if let Some(((_, effort), waste)) = self.defrag.walk.as_mut().zip(Waste::measure(self.env)) {
+    fn raise_effort(&mut self, env: &Env) {
+        let config = &env.config().defrag;
+        if let Some(((_, effort), waste)) = self.walk.as_mut().zip(Waste::measure(env)) {
             *effort = waste.effort(config).max(config.cycle_max.min(*effort));
         }
     }
+}
 
-    /// Calls `step` for one time slice, which begins `late`. Returns the pause before the next, or `None` if `step` has
-    /// returned false.
-    fn slice(&mut self, late: Duration, step: &mut impl FnMut(&mut Self) -> bool) -> Option<Duration> {
-        if self.must_wait() {
-            return Some(INTERVAL);
-        }
-        let (since, effort) = self.defrag.walk?;
-        let usual = Duration::from_micros(self.env.config().defrag.cycle_us.max(1).into());
-        // Long pipelines leave few turns, just when the data changes fastest. Their clients wait that long anyway.
-        let (start, limit) = (
-            Instant::now(),
-            usual.max(CATCH_UP_MAX.min(late.saturating_sub(LATE) * effort / (100 - effort))),
-        );
-        let mut spent = Duration::ZERO;
-        while spent < limit {
-            (Evacuation::release_one() || step(self)).then_some(())?;
-            spent = start.elapsed();
-        }
-        self.telemetry.note_latency(self.env, "active-defrag-cycle", spent);
-        self.telemetry.note_defrag_walk(start + spent - since, effort);
-        Some((usual + CATCH_UP_MAX.min(spent - limit)) * (100 - effort) / effort)
+/// Returns false if no key has to be moved.
+fn begin_walk(core: &mut Core, waste: Waste) -> bool {
+    let config = &core.env.config().defrag;
+    core.defrag.walk = waste.needs_walk(config).then(|| (Instant::now(), waste.effort(config)));
+    core.defrag.walk.is_some()
+}
+
+fn end_walk(core: &mut Core) {
+    if let Some((since, _)) = core.defrag.walk.take() {
+        core.telemetry.note_defrag_walk(since.elapsed(), 0);
     }
+}
+
+/// Calls `step` for one time slice, which begins `late`. Returns the pause before the next, or `None` if `step` has
+/// returned false.
+fn run_slice(core: &mut Core, late: Duration, step: &mut impl FnMut(&mut Core) -> bool) -> Option<Duration> {
+    if must_wait(core) {
+        return Some(INTERVAL);
+    }
+    let (since, effort) = core.defrag.walk?;
+    let usual = Duration::from_micros(core.env.config().defrag.cycle_us.max(1).into());
+    // Long pipelines leave few turns, just when the data changes fastest. Their clients wait that long anyway.
+    let (start, limit) =
+        (Instant::now(), usual.max(CATCH_UP_MAX.min(late.saturating_sub(LATE) * effort / (100 - effort))));
+    let mut spent = Duration::ZERO;
+    while spent < limit {
+        (Evacuation::release_one() || step(core)).then_some(())?;
+        spent = start.elapsed();
+    }
+    core.telemetry.note_latency(&core.env, "active-defrag-cycle", spent);
+    core.telemetry.note_defrag_walk(start + spent - since, effort);
+    Some((usual + CATCH_UP_MAX.min(spent - limit)) * (100 - effort) / effort)
 }

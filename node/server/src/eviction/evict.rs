@@ -8,11 +8,15 @@ use config::MaxmemoryPolicy;
 
 use crate::client::pause::Throttle;
 use crate::core::Core;
-use crate::eviction::Evictor;
+use crate::eviction::Eviction;
+use crate::eviction::choice::{
+    best_core, find_candidate, must_not_evict, own_candidates, publish_offer, score_of_siblings,
+};
 use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
 use crate::keyspace::{evict_key, in_database};
 use crate::mesh::message::Message;
 use crate::scheduler::SLICE;
+use crate::telemetry::Telemetry;
 
 /// Keys to evict, or charges to make, between two looks at the clock.
 const BATCH: u64 = 16;
@@ -58,24 +62,22 @@ pub fn make_room(core: &mut Core) {
     core.eviction.out_of_memory = if excess(core) > 0 {
         evict_for(core, time_limit(tenacity)) == EvictionResult::NothingToEvict
     } else {
-        core.evictor().note_below_limit();
+        core.eviction.note_below_limit(&mut core.telemetry);
         false
     };
 }
 
 /// Called by the cron: publishes this core's memory, and has the event loop evict if that is necessary.
 pub fn check_memory(core: &mut Core) {
-    let mut evictor = core.evictor();
-    let (shared, has_siblings) = (evictor.env.process().memory(), evictor.env.process().core_count() > 1);
-    if mem::replace(&mut evictor.eviction.charges_seen, shared.charges()) != shared.charges() && has_siblings
-    {
-        evictor.find_candidate(CRON_SAMPLES);
+    let (shared, has_siblings) = (core.env.process().memory(), core.env.process().core_count() > 1);
+    if mem::replace(&mut core.eviction.charges_seen, shared.charges()) != shared.charges() && has_siblings {
+        find_candidate(core, CRON_SAMPLES);
     }
     publish_memory(core);
     if excess(core) > 0 {
         core.eviction.is_due = true;
     } else {
-        core.evictor().note_below_limit();
+        core.eviction.note_below_limit(&mut core.telemetry);
     }
 }
 
@@ -84,7 +86,7 @@ pub fn continue_eviction(core: &mut Core) {
     core.eviction.is_due = false;
     publish_memory(core);
     evict_for(core, SLICE);
-    let Evictor { mesh, eviction, .. } = core.evictor();
+    let Core { mesh, eviction, .. } = core;
     mem::take(&mut eviction.waiting).into_iter().for_each(|core| mesh.send(core, || Message::Evicted));
 }
 
@@ -101,26 +103,24 @@ fn time_limit(tenacity: u32) -> Duration {
 /// Evicts keys, or has siblings do so, until memory is below the limit or `limit` has passed.
 fn evict_for(core: &mut Core, limit: Duration) -> EvictionResult {
     let is_loading = core.is_loading();
-    let evictor = core.evictor();
-    let is_forbidden = is_loading || evictor.must_not_evict();
-    evictor.telemetry.timer().stop();
+    let is_forbidden = is_loading || must_not_evict(core);
+    core.telemetry.timer().stop();
     let start = Instant::now();
     let result = evict_until(core, is_forbidden, || start.elapsed() >= limit);
-    let mut evictor = core.evictor();
-    evictor.telemetry.note_latency(evictor.env, "eviction-cycle", start.elapsed());
+    core.telemetry.note_latency(&core.env, "eviction-cycle", start.elapsed());
     match result {
-        EvictionResult::MoreToEvict => evictor.eviction.is_due = true,
+        EvictionResult::MoreToEvict => core.eviction.is_due = true,
         _ if is_forbidden => {
             probe::mark(Mark::EvictionIsForbidden);
-            evictor.note_below_limit();
+            core.eviction.note_below_limit(&mut core.telemetry);
             return EvictionResult::BelowLimit;
         }
-        EvictionResult::WaitingFor(core_index) => evictor.wait_for(core_index),
+        EvictionResult::WaitingFor(core_index) => wait_for(core, core_index),
         EvictionResult::BelowLimit | EvictionResult::NothingToEvict => {}
     }
     match result {
-        EvictionResult::BelowLimit => evictor.note_below_limit(),
-        _ => _ = evictor.eviction.over_since.get_or_insert(start),
+        EvictionResult::BelowLimit => core.eviction.note_below_limit(&mut core.telemetry),
+        _ => _ = core.eviction.over_since.get_or_insert(start),
     }
     result
 }
@@ -146,19 +146,18 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
             return EvictionResult::MoreToEvict;
         }
         let is_loading = core.is_loading();
-        let mut evictor = core.evictor();
         if has_siblings && !is_forbidden {
-            evictor.find_candidate(1);
+            find_candidate(core, 1);
         }
-        evictor.publish_offer(is_loading);
-        let Some(core_index) = evictor.best_core() else { return EvictionResult::NothingToEvict };
-        let (shared, limit) = (evictor.env.process().memory(), evictor.eviction.limit);
+        publish_offer(core, is_loading);
+        let Some(core_index) = best_core(core) else { return EvictionResult::NothingToEvict };
+        let (shared, limit) = (core.env.process().memory(), core.eviction.limit);
         if core_index != own && shared.debt(core_index) >= limit.debt_max {
             return EvictionResult::WaitingFor(core_index);
         }
         if shared.charge(core_index, if has_siblings { limit.step } else { excess }) && core_index != own {
             probe::mark(Mark::SiblingMustEvict);
-            evictor.mesh.send(core_index, || Message::Evict { waits: false });
+            core.mesh.send(core_index, || Message::Evict { waits: false });
         }
     }
 }
@@ -171,8 +170,7 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
         return true;
     }
     let (before, has_siblings) = (counted_memory(core), core.env.process().core_count() > 1);
-    let (least_score, mut keys_left) =
-        (core.evictor().score_of_siblings(), core.evictor().own_candidates() / KEYS_PART + 1);
+    let (least_score, mut keys_left) = (score_of_siblings(core), own_candidates(core) / KEYS_PART + 1);
     let mut paid = debt;
     while before - counted_memory(core) < debt {
         if !core.data.garbage().is_empty() {
@@ -180,7 +178,7 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
             core.data.garbage_mut().free_some(FREE_STEP);
         } else if may_evict
             && keys_left > 0
-            && core.evictor().find_candidate(1).is_some_and(|score| score >= least_score)
+            && find_candidate(core, 1).is_some_and(|score| score >= least_score)
             && let Some((db, slot, key)) = core.eviction.pool.take_best()
         {
             in_database(core, db, |core| evict_key(core, slot, &key));
@@ -195,7 +193,7 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
         }
     }
     if has_siblings && may_evict {
-        core.evictor().find_candidate(1);
+        find_candidate(core, 1);
     }
     settle(core, paid);
     // A sibling that has charged this core meanwhile has sent no message, because there was a debt already.
@@ -203,18 +201,18 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
     paid == debt
 }
 
-impl Evictor<'_> {
-    fn note_below_limit(&mut self) {
-        if let Some(since) = self.eviction.over_since.take() {
-            self.telemetry.count_eviction_exceeded(since.elapsed());
+impl Eviction {
+    fn note_below_limit(&mut self, telemetry: &mut Telemetry) {
+        if let Some(since) = self.over_since.take() {
+            telemetry.count_eviction_exceeded(since.elapsed());
         }
     }
+}
 
-    /// Holds back the writes of this core until the sibling `core` has had its turn to evict.
-    fn wait_for(&mut self, core: u16) {
-        if self.pause.set_throttle(Throttle::Eviction, true) {
-            probe::mark(Mark::WritesWaitForEviction);
-            self.mesh.send(core, || Message::Evict { waits: true });
-        }
+/// Holds back the writes of this core until the sibling `core_index` has had its turn to evict.
+fn wait_for(core: &mut Core, core_index: u16) {
+    if core.pause.set_throttle(Throttle::Eviction, true) {
+        probe::mark(Mark::WritesWaitForEviction);
+        core.mesh.send(core_index, || Message::Evict { waits: true });
     }
 }

@@ -7,6 +7,7 @@
 use runtime::allocator;
 
 use crate::core::Core;
+use crate::eviction::choice::{must_not_evict, publish_offer};
 use crate::process::env::Env;
 
 /// The steps of all cores add up to at most this part of the limit, and their debts to at most that one.
@@ -31,8 +32,8 @@ pub fn publish_memory(core: &mut Core) {
 pub(super) fn settle(core: &mut Core, paid: i64) {
     // First, or a sibling might evict keys for garbage that it does not know of.
     let is_loading = core.is_loading();
-    core.evictor().publish_offer(is_loading);
-    core.evictor().mesh.measure_buffers();
+    publish_offer(core, is_loading);
+    core.mesh.measure_buffers();
     let counted = counted_memory(core);
     core.eviction.published = counted;
     core.env.process().memory().publish(core.env.index(), used_memory(&core.env), counted, paid);
@@ -64,7 +65,7 @@ pub(super) fn excess(core: &mut Core) -> i64 {
 /// Whether the process enforces `maxmemory` and is more than a quarter over it. Indexes are not built further then. The
 /// margin lets a full server rebuild its indexes after a restart.
 pub fn is_far_over_limit(core: &mut Core) -> bool {
-    excess(core) > core.eviction.limit.bytes / 4 && !core.evictor().must_not_evict()
+    excess(core) > core.eviction.limit.bytes / 4 && !must_not_evict(core)
 }
 
 /// `maxmemory` and what follows from it, in bytes.

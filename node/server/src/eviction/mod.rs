@@ -27,20 +27,15 @@ mod tests;
 
 use std::time::{Duration, Instant};
 
-use base::Random;
 pub use choice::may_refuse_writes;
-use cluster::Cluster;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, make_room};
 use memory::Limit;
 pub use memory::{is_far_over_limit, publish_change, publish_memory, used_memory};
 use pool::Pool;
 
-use crate::client::pause::Pause;
 use crate::keyspace::Data;
-use crate::mesh::Mesh;
 use crate::process::env::Env;
-use crate::scripts::Scripting;
 use crate::telemetry::Telemetry;
 
 /// The state of eviction.
@@ -126,20 +121,4 @@ impl Eviction {
     pub fn total_exceeded_ms(&self, telemetry: &Telemetry) -> u64 {
         (telemetry.eviction_exceeded_us() + self.over_for().as_micros() as u64) / 1000
     }
-}
-
-view! {
-    /// Picks the keys to evict.
-    pub struct Evictor<'a> {
-        env: &'a Env,
-        random: &'a mut Random,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        pause: &'a mut Pause,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        scripting: &'a Scripting,
-        eviction: &'a mut Eviction,
-    }
-    pub fn evictor(&mut self);
 }

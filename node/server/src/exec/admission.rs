@@ -1,31 +1,22 @@
 //! Whether a command may run. Every path of a command asks the same two questions:
 //!
 //! - [`check_client`], before routing: may this client send it?
-//! - [`Admission::check_owner`], on the core that has its keys: can this core run it now?
+//! - [`check_owner`], on the core that has its keys: can this core run it now?
 //!
 //! The paths are a command on the client's own core, a forwarded one, a transaction, a call of a
 //! script, a cross-core transaction, and a blocked command that runs again. They differ only in their [`Demand`]. A new
 //! reason to refuse commands is a line in `state_forbids`.
 
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
 use crate::client::connection::Client;
-use crate::client::pause::Pause;
 use crate::client::permissions;
 use crate::client::subscriber_rules::subscriber_forbids;
 use crate::cluster_node::route::{DOWN, INTERRUPTED, READ_ONLY};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
-use crate::coordinator::Coordinator;
 use crate::core::Core;
-use crate::eviction::Eviction;
-use crate::keyspace::{Data, KeyReader};
-use crate::process::env::Env;
-use crate::replication::Replication;
-use crate::scripts::Scripting;
-use crate::storage::{Aof, LoadState, Saves};
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \
@@ -33,24 +24,6 @@ const SAVING_FAILS: Error = Error::new(
      RDB snapshotting fails (stop-writes-on-bgsave-error option). Please check the Redis logs for details about the \
      RDB error.",
 );
-
-view! {
-    /// The state of a core that can forbid or postpone a command.
-    pub struct Admission<'a> {
-        env: &'a Env,
-        pause: &'a Pause,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        coordinator: &'a Coordinator,
-        scripting: &'a Scripting,
-        eviction: &'a Eviction,
-        saves: &'a Saves,
-        loading: &'a LoadState,
-        aof: &'a Aof,
-        replication: &'a Replication,
-    }
-    pub fn admission(&self);
-}
 
 /// Whether `client` may send this command: its login, its ACL rules, and the limits of a client that receives
 /// messages.
@@ -68,94 +41,92 @@ pub fn check_client(core: &mut Core, client: &Client, command: CommandRef, args:
     Ok(())
 }
 
-impl Admission<'_> {
-    /// Whether this core may pass a command on to the owners of its keys, which do their own checks. A pause of this
-    /// core holds its clients, wherever their keys are.
-    #[inline(always)]
-    pub fn check_sender(&self, flags: Flags) -> Result<(), Obstacle> {
-        match self.loading.forbids(flags, self.data.is_replaying()) {
-            Some(error) => Err(Obstacle::State(error)),
-            None if self.pause.holds(flags, self.env.now_ms()) => Err(Obstacle::Later),
-            None => Ok(()),
-        }
+/// Whether this core may pass a command on to the owners of its keys, which do their own checks. A pause of this
+/// core holds its clients, wherever their keys are.
+#[inline(always)]
+pub fn check_sender(core: &Core, flags: Flags) -> Result<(), Obstacle> {
+    match core.loading.forbids(flags, core.data.is_replaying()) {
+        Some(error) => Err(Obstacle::State(error)),
+        None if core.pause.holds(flags, core.env.now_ms()) => Err(Obstacle::Later),
+        None => Ok(()),
     }
+}
 
-    /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
-    #[inline(always)]
-    pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
-        let Demand { command, flags, may_refuse, may_wait } = demand;
-        let is_ping = matches!(command.run, Run::Server(ServerCommand::Ping));
-        // Also the rest of a request that was admitted before the process became a replica.
-        if self.data.is_imported() && !may_refuse && flags & table::WRITE != 0 && !self.data.is_replaying() {
-            return Err(Obstacle::State(READ_ONLY));
-        }
-        let error = match may_refuse {
-            true => self.state_forbids(flags, flags & table::WRITE != 0 || is_ping),
-            // Even this one stays away from keys that are not loaded, or that another script is changing.
-            false => self.state_forbids(table::STALE, false),
-        };
-        if let Some(error) = error {
-            return Err(if may_wait && !may_refuse { Obstacle::Later } else { Obstacle::State(error) });
-        }
-        if may_refuse && KeyReader::new(self.env, self.cluster, self.data).uncovers_copies(command) {
-            return Err(Obstacle::State(INTERRUPTED));
-        }
-        let pause = &self.pause;
-        let is_paused = match may_wait {
-            true => pause.holds(flags, self.env.now_ms()),
-            false => flags & table::WRITE != 0 && pause.is_for_failover(self.env.now_ms()),
-        };
-        if is_paused || is_migrating { Err(Obstacle::Later) } else { Ok(()) }
+/// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
+#[inline(always)]
+pub fn check_owner(core: &Core, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
+    let Demand { command, flags, may_refuse, may_wait } = demand;
+    let is_ping = matches!(command.run, Run::Server(ServerCommand::Ping));
+    // Also the rest of a request that was admitted before the process became a replica.
+    if core.data.is_imported() && !may_refuse && flags & table::WRITE != 0 && !core.data.is_replaying() {
+        return Err(Obstacle::State(READ_ONLY));
     }
+    let error = match may_refuse {
+        true => state_forbids(core, flags, flags & table::WRITE != 0 || is_ping),
+        // Even this one stays away from keys that are not loaded, or that another script is changing.
+        false => state_forbids(core, table::STALE, false),
+    };
+    if let Some(error) = error {
+        return Err(if may_wait && !may_refuse { Obstacle::Later } else { Obstacle::State(error) });
+    }
+    if may_refuse && core.data.uncovers_copies(&core.cluster, command) {
+        return Err(Obstacle::State(INTERRUPTED));
+    }
+    let pause = &core.pause;
+    let is_paused = match may_wait {
+        true => pause.holds(flags, core.env.now_ms()),
+        false => flags & table::WRITE != 0 && pause.is_for_failover(core.env.now_ms()),
+    };
+    if is_paused || is_migrating { Err(Obstacle::Later) } else { Ok(()) }
+}
 
-    /// The error for a command with these `flags` if the state of this core does not allow it. One that `needs_disk` is
-    /// refused while files cannot be written.
-    #[inline(always)]
-    fn state_forbids(&self, flags: Flags, needs_disk: bool) -> Option<Error> {
-        if let Some(error) = self.loading.forbids(flags, self.data.is_replaying()) {
+/// The error for a command with these `flags` if the state of this core does not allow it. One that `needs_disk` is
+/// refused while files cannot be written.
+#[inline(always)]
+fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
+    if let Some(error) = core.loading.forbids(flags, core.data.is_replaying()) {
+        return Some(error);
+    }
+    if core.eviction.is_out_of_memory() && flags & table::DENYOOM != 0 {
+        return Some(OUT_OF_MEMORY);
+    }
+    if needs_disk {
+        if core.saves.blocks_writes(core.env.config()) {
+            return Some(SAVING_FAILS);
+        }
+        if let Some(error) = core.aof.refusal() {
             return Some(error);
         }
-        if self.eviction.is_out_of_memory() && flags & table::DENYOOM != 0 {
-            return Some(OUT_OF_MEMORY);
-        }
-        if needs_disk {
-            if self.saves.blocks_writes(self.env.config()) {
-                return Some(SAVING_FAILS);
-            }
-            if let Some(error) = self.aof.refusal() {
-                return Some(error);
-            }
-        }
-        // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
-        let is_doubtful = match self.cluster.config().synchronous {
-            true => flags & (table::WRITE | table::READONLY) != 0 && self.cluster.may_be_replaced(),
-            false => self.cluster.may_be_stale() && flags & table::WRITE != 0,
-        };
-        if is_doubtful {
-            probe::mark(Mark::DoubtfulMasterRefusesCommand);
-            return Some(DOWN);
-        }
-        let follows_source = self.data.is_imported() && !self.data.is_replaying();
-        self.replication
-            .role_forbids(self.env, flags, follows_source)
-            .or_else(|| self.scripting.busy_forbids(flags, self.coordinator.is_held()))
     }
+    // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
+    let is_doubtful = match core.cluster.config().synchronous {
+        true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
+        false => core.cluster.may_be_stale() && flags & table::WRITE != 0,
+    };
+    if is_doubtful {
+        probe::mark(Mark::DoubtfulMasterRefusesCommand);
+        return Some(DOWN);
+    }
+    let follows_source = core.data.is_imported() && !core.data.is_replaying();
+    core.replication
+        .role_forbids(&core.env, flags, follows_source)
+        .or_else(|| core.scripting.busy_forbids(flags, core.coordinator.is_held()))
+}
 
-    /// Whether there is any command that the state of this core forbids.
-    pub fn refuses_commands(&self) -> bool {
-        !self.cluster.is_ok() || self.state_forbids(table::WRITE | table::DENYOOM, true).is_some()
-    }
+/// Whether there is any command that the state of this core forbids.
+pub fn refuses_commands(core: &Core) -> bool {
+    !core.cluster.is_ok() || state_forbids(core, table::WRITE | table::DENYOOM, true).is_some()
+}
 
-    /// Whether that may be so for any core whose keys the ingress serves. If not, a client's core admits a command for its
-    /// siblings without asking them.
-    pub fn process_refuses_commands(&self) -> bool {
-        self.env.process().any_core_refuses()
-            || self.owner_refuses_commands()
-            || self.cluster.is_process_of_replicas()
-    }
+/// Whether that may be so for any core whose keys the ingress serves. If not, a client's core admits a command for its
+/// siblings without asking them.
+pub fn process_refuses_commands(core: &Core) -> bool {
+    core.env.process().any_core_refuses()
+        || owner_refuses_commands(core)
+        || core.cluster.is_process_of_replicas()
+}
 
-    /// Whether this core has slots and forbids some commands.
-    pub fn owner_refuses_commands(&self) -> bool {
-        self.refuses_commands() && self.cluster.myself().is_voter()
-    }
+/// Whether this core has slots and forbids some commands.
+pub fn owner_refuses_commands(core: &Core) -> bool {
+    refuses_commands(core) && core.cluster.myself().is_voter()
 }

@@ -16,7 +16,7 @@ use crate::exec::long_reply::{Begun, complete_reply};
 use crate::exec::server_commands::run_call;
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
-use crate::{blocking, ingress, keyspace};
+use crate::{blocking, ingress, keyspace, tracking};
 
 impl Core {
     /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.
@@ -181,7 +181,7 @@ impl Core {
             return Err(commands::error::SYNTAX);
         };
         if command.group == Group::Generic && self.cluster.has_open_slots() {
-            self.key_reader().check_other_database(command, args, context)?;
+            self.data.check_other_database(&self.cluster, command, args, context)?;
         }
         let reads_every_key =
             context.user.is_none_or(|user| self.access.may_read_every_key(user, context.db, command, args));
@@ -229,7 +229,7 @@ impl Core {
         amend(self);
         self.apply_effects(command, args, slot, context, reply.proto, start);
         if context.tracks && command.has(table::READONLY) {
-            self.invalidator().remember_read(command, args, context.session);
+            tracking::remember_read(self, command, args, context.session);
         }
         if self.data.is_recording() {
             let is_move =
@@ -239,7 +239,7 @@ impl Core {
             let is_shared = |slot| is_move(&slot) || route::migrates_to_sibling(&self.cluster, slot);
             let is_ordered = context.origin == Origin::Ingress
                 || command.has(table::ASKING) && slot.is_some_and(is_shared);
-            self.batch_writer().add_effects(command, args, moved.is_some());
+            self.propagation.add_effects(&self.env, &mut self.data, command, args, moved.is_some());
             if let Some(slot) = moved.filter(|_| command.has(table::ASKING)) {
                 self.propagate_expiry(slot, args[1]);
             }

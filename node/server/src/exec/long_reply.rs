@@ -9,29 +9,10 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 
 use crate::client::exec_context::ExecContext;
-use crate::coordinator::Coordinator;
+use crate::client::log_clients::set_log_client;
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::keyspace::long_replies::OpenReply;
-use crate::process::env::Env;
-use crate::propagation::Propagation;
-use crate::scripts::Scripting;
-use crate::telemetry::{CommandRun, Telemetry};
-use crate::tracking::Tracking;
-
-view! {
-    /// Decides whether a reply may be written in parts, and counts its command at the end.
-    pub struct LongReplies<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        data: &'a Data,
-        propagation: &'a Propagation,
-        coordinator: &'a Coordinator,
-        tracking: &'a Tracking,
-        scripting: &'a Scripting,
-    }
-    pub fn long_replies(&mut self);
-}
+use crate::telemetry::CommandRun;
 
 /// A command whose reply has begun.
 pub struct Begun<'a> {
@@ -48,7 +29,7 @@ pub struct Begun<'a> {
 #[cold]
 pub fn complete_reply(core: &mut Core, begun: &Begun<'_>, reply: &mut Reply, mut rest: LongReply) -> bool {
     let Begun { command, args, context, start, mark } = *begun;
-    if !core.long_replies().may_reply_later(context) {
+    if !may_reply_later(core, context) {
         let entry = core.data.keys().get(key_slot(args[1]), args[1]).expect("the command has just read it");
         while !rest.write(entry, reply, usize::MAX) {}
         return true;
@@ -62,46 +43,44 @@ pub fn complete_reply(core: &mut Core, begun: &Begun<'_>, reply: &mut Reply, mut
     open.spent_ns = start.elapsed_ns();
     core.data.begin_long_reply(id, open);
     let words: Vec<Bytes> = (0..args.len()).map(|i| args.to_bytes(i)).collect();
-    let request_bytes = core.long_replies().telemetry.request_bytes();
+    let request_bytes = core.telemetry.request_bytes();
     core.spawn(move |core| async move {
         loop {
             executor::yield_now().await;
             let core = &mut *core.borrow_mut();
             if let Some(whole) = core.data.advance_long_reply(id) {
                 let words: Vec<&[u8]> = words.iter().map(|word| &word[..]).collect();
-                let interrupted = core.long_replies().telemetry.begin_request(request_bytes);
-                let mark = core.long_replies().count(command, &Args::new(&words), &whole);
-                core.log_clients().set_log_client(context.session, mark);
-                core.long_replies().telemetry.finish_request(whole.reply.len());
+                let interrupted = core.telemetry.begin_request(request_bytes);
+                let mark = count_long_reply(core, command, &Args::new(&words), &whole);
+                set_log_client(core, context.session, mark);
+                core.telemetry.finish_request(whole.reply.len());
                 core.send_blocked_reply(context, &whole.reply, true);
                 core.data.free_flushed();
-                return core.long_replies().telemetry.resume_request(interrupted);
+                return core.telemetry.resume_request(interrupted);
             }
         }
     });
     false
 }
 
-impl LongReplies<'_> {
-    fn may_reply_later(&self, context: ExecContext) -> bool {
-        // An invalidation must not overtake the reply that it is about.
-        let may_be_cached = context.tracks || self.tracking.prefixes() > 0;
-        context.may_block
-            && context.counts
-            && !self.coordinator.is_open()
-            && !may_be_cached
-            && self.data.has_room_for_long_reply()
-    }
+fn may_reply_later(core: &Core, context: ExecContext) -> bool {
+    // An invalidation must not overtake the reply that it is about.
+    let may_be_cached = context.tracks || core.tracking.prefixes() > 0;
+    context.may_block
+        && context.counts
+        && !core.coordinator.is_open()
+        && !may_be_cached
+        && core.data.has_room_for_long_reply()
+}
 
-    /// Counts a command whose reply is complete. Returns the mark of the command log before that.
-    fn count(&mut self, command: CommandRef, args: &Args<'_>, whole: &OpenReply) -> u64 {
-        let (start, mark) = (TscInstant::ago(whole.spent_ns), self.telemetry.log_mark());
-        self.telemetry.bill_slot(key_slot(args[1]));
-        let is_nested = self.propagation.batch().depth() > 1;
-        self.telemetry.count_command(self.env, CommandRun { command, args, start, failed: false, is_nested });
-        self.telemetry.timer().stop();
-        self.telemetry.record_hot_keys(command, args, start, whole.reply.len(), self.scripting.is_running());
-        self.telemetry.log_large_reply(self.env, command, args, whole.reply.len());
-        mark
-    }
+/// Counts a command whose reply is complete. Returns the mark of the command log before that.
+fn count_long_reply(core: &mut Core, command: CommandRef, args: &Args<'_>, whole: &OpenReply) -> u64 {
+    let (start, mark) = (TscInstant::ago(whole.spent_ns), core.telemetry.log_mark());
+    core.telemetry.bill_slot(key_slot(args[1]));
+    let is_nested = core.propagation.batch().depth() > 1;
+    core.telemetry.count_command(&core.env, CommandRun { command, args, start, failed: false, is_nested });
+    core.telemetry.timer().stop();
+    core.telemetry.record_hot_keys(command, args, start, whole.reply.len(), core.scripting.is_running());
+    core.telemetry.log_large_reply(&core.env, command, args, whole.reply.len());
+    mark
 }

@@ -40,7 +40,7 @@ use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
 use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
-use crate::exec::place::Place;
+use crate::exec::place::{Place, check_place, place_request, place_transaction};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::{Next, Path, Via};
 use crate::pubsub::monitor;
@@ -128,7 +128,7 @@ impl Core {
         }
         let place = match path {
             Path::AnyCore => Ok(Place::AnyCore),
-            _ => self.router().place(client, command, args, keys, asking),
+            _ => place_request(self, client, command, args, keys, asking),
         };
         let place = match place {
             Ok(place) => place,
@@ -144,7 +144,7 @@ impl Core {
             }
             demand.flags |= if is_exec(command) { exec_flags(client) } else { 0 };
         }
-        match self.router().check_place(client, demand, args, place, &self.admission()) {
+        match check_place(self, client, demand, args, place) {
             Ok(()) => {}
             // A failover and a shutdown wait for what replicas acknowledge.
             Err(Obstacle::Later) if client.is_replica() => {}
@@ -282,7 +282,7 @@ impl Core {
 
     /// Runs an EXEC that needs only one core: here, or on the sibling that serves its slot.
     fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
-        match self.router().place_transaction(client, command, &self.admission()) {
+        match place_transaction(self, client, command) {
             Ok(Some((core, slot))) => {
                 count_way(&mut self.telemetry, client, core);
                 ingress::forward_transaction(self, client, command, core, slot);
@@ -339,7 +339,7 @@ fn reject_unknown(telemetry: &mut Telemetry, client: &mut Client, args: &Args<'_
 fn write_deferred_pushes(core: &mut Core, client: &mut Client) {
     if core.clients.has_deferred_pushes() {
         let has_subscriptions = core.pubsub.of(client.index()).is_some();
-        core.pusher().write_deferred_pushes(client, has_subscriptions);
+        core.clients.write_deferred_pushes(&mut core.telemetry, client, has_subscriptions);
     }
 }
 
@@ -347,19 +347,19 @@ impl Core {
     /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
     #[inline(always)]
     pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
-        self.admission().check_owner(demand, is_migrating)
+        admission::check_owner(self, demand, is_migrating)
     }
 
     /// Whether there is any command that the state of this core forbids.
     pub fn refuses_commands(&self) -> bool {
-        self.admission().refuses_commands()
+        admission::refuses_commands(self)
     }
 
     /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
     /// asking them.
     #[inline]
     pub fn process_refuses_commands(&self) -> bool {
-        self.admission().process_refuses_commands()
+        admission::process_refuses_commands(self)
     }
 
     /// The flags of a command that runs now: those of its table row, or those that a script declares.

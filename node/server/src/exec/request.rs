@@ -20,10 +20,10 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::mesh::message::Message;
-use crate::prefetch::{PrefetchBatch, PrefetchKey, Prefetcher};
+use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
-use crate::{blocking, prefetch, replication};
+use crate::{blocking, ingress, prefetch, replication};
 
 /// Maximum number of requests parsed ahead.
 const READ_AHEAD: usize = prefetch::REQUESTS;
@@ -53,7 +53,7 @@ struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     /// Parses up to [`READ_AHEAD`] complete requests at the start of `data` and prefetches their keys.
-    fn read(&mut self, data: &'a [u8], limits: &Limits, prefetcher: &Prefetcher<'_>) {
+    fn read(&mut self, data: &'a [u8], limits: &Limits, core: &Core) {
         let (mut prefetch, mut at) = (PrefetchBatch::default(), 0);
         self.words.clear();
         self.requests.clear();
@@ -69,12 +69,12 @@ impl<'a> Batch<'a> {
             let words = &self.words[start..];
             let read = resolve_request(&Args::new(words), before);
             if let Some(wanted) = read.and_then(|(command, keys)| PrefetchKey::of(command, keys, words)) {
-                prefetcher.prefetch_slot_of(&mut prefetch, wanted);
+                prefetch::prefetch_slot_of(&core.cluster, &core.data, &mut prefetch, wanted);
             }
             self.requests.push(ParsedRequest { words: self.words.len(), bytes: at, read });
         }
         if self.requests.len() > 1 {
-            prefetcher.prefetch_entries(&prefetch);
+            prefetch::prefetch_entries(&core.data, &prefetch);
         }
     }
 
@@ -118,7 +118,7 @@ impl Core {
     fn run_complete(&mut self, client: &mut Client, data: &[u8]) -> usize {
         let (mut ran, mut batch) = (0, Batch::default());
         while client.may_run() {
-            batch.read(&data[ran..], &request_limits(&self.env, client), &self.prefetcher());
+            batch.read(&data[ran..], &request_limits(&self.env, client), self);
             ran += self.run_batch(client, &batch);
             if batch.requests.len() < READ_AHEAD || ran == data.len() {
                 break;
@@ -175,7 +175,7 @@ impl Core {
                     // A paused request is not consumed: it runs again later.
                     if !client.is_postponed() {
                         input.advance();
-                        self.forwarder().send_large_request();
+                        ingress::send_large_request(self);
                     }
                     client.ready_mut().split_long_output();
                     ran += 1;

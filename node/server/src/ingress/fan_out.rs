@@ -22,6 +22,8 @@ use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::ReplyEntry;
 use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, send_to_all};
+use crate::ingress::{answers, count_call};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -104,7 +106,7 @@ pub(super) fn run_on_process(
         Plan::SlotOwner(index) => run_at_slot_owner(core, args.get(index), client, command, args),
         Plan::Parts(merge) => gather_parts(core, client, command, args, merge),
     }
-    core.call_counter().count(command, args, start, outcome.is_err());
+    count_call(core, command, args, start, outcome.is_err());
     core.telemetry.set_log_client(noted, client.peer(), client.name());
     if command.has_rule(table::BEFORE_LATER) {
         client.await_sibling();
@@ -131,10 +133,9 @@ fn gather_parts(
     };
     let siblings: Cores = (0..cores).filter(is_needed).collect();
     let gather = PartialReply::new(merge, 1 + siblings.len());
-    let mut forwarder = core.forwarder();
-    let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
-    let header = forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq);
-    siblings.into_iter().for_each(|core| forwarder.send(&header, args, core));
+    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Gather(Box::new(gather)));
+    let header = header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq);
+    siblings.into_iter().for_each(|sibling| send_request(core, &header, args, sibling));
     run_part(core, client, command, args, reply_seq);
 }
 
@@ -175,13 +176,13 @@ fn run_at_slot_owner(
     args: &Args<'_>,
 ) {
     let number = number.and_then(|word| parse_integer(word)).and_then(|number| u16::try_from(number).ok());
-    let mut forwarder = core.forwarder();
     let core_index =
-        number.and_then(Slot::new).and_then(|slot| forwarder.core_of_slot(client, slot).ok().flatten());
-    let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
+        number.and_then(Slot::new).and_then(|slot| core_of_slot(&core.cluster, client, slot).ok().flatten());
+    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Pending);
     match core_index {
-        Some(core_index) => forwarder.send(
-            &forwarder.header(client, Kind::Part, command, Slot::ZERO, reply_seq),
+        Some(core_index) => send_request(
+            core,
+            &header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq),
             args,
             core_index,
         ),
@@ -210,9 +211,8 @@ fn collect_reports(
     let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
     let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
-    let mut forwarder = core.forwarder();
-    let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Report(Box::new(pending)));
-    forwarder.send_to_all(&forwarder.header(client, Kind::Report, command, Slot::ZERO, reply_seq), args);
+    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Report(Box::new(pending)));
+    send_to_all(core, &header_of(&core.tracking, client, Kind::Report, command, Slot::ZERO, reply_seq), args);
     Ok(())
 }
 
@@ -235,5 +235,5 @@ pub fn on_report(core: &mut Core, session: SessionId, reply_seq: u32, part: Repo
     if let Err(error) = report.write(core, command, &Args::new(&words), &mut reply) {
         core.telemetry.fail(&mut reply, mark, &error);
     }
-    core.answerer().answer(session, reply_seq, &reply);
+    answers::answer(core, session, reply_seq, &reply);
 }

@@ -8,21 +8,16 @@ use commands::{Args, CommandResult, Error, table};
 
 use crate::blocking::is_restore;
 use crate::client::Clients;
-use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::cluster_node::route;
 use crate::core::Core;
 use crate::ingress::Ingress;
 use crate::ingress::queued::Outbox;
+use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
-use crate::mesh::gates::{Pieces, Refusal};
 use crate::mesh::sized_message::SizedMessage;
-use crate::mesh::{Mesh, frame};
-use crate::process::Process;
-use crate::process::env::Env;
 use crate::pubsub::monitor::{notify_monitors, notify_monitors_of_script};
-use crate::telemetry::Telemetry;
 use crate::tracking::Tracking;
 
 /// Arguments of this many bytes are moved to a sibling, not copied.
@@ -32,20 +27,6 @@ pub(super) const LARGE_REQUEST: usize = 256 * 1024;
 const NOT_FORWARDED: Error = Error::new(
     "ERR this command runs only on the port of the core that owns the key's slot, not on the ingress port",
 );
-
-view! {
-    /// Sends the requests of this core's clients to its siblings.
-    pub struct Forwarder<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        tracking: &'a Tracking,
-        ingress: &'a mut Ingress,
-    }
-    pub fn forwarder(&mut self);
-}
 
 /// How a command gets to its core.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,7 +54,7 @@ pub fn forward(
         notify_monitors_of_script(core, client, command, args, core_index);
         confined = core.scripting.confined_script(core.env.config(), command, args);
     } else if !matches!(command.run, Run::Data(_)) {
-        return core.forwarder().telemetry.reject_command(command, NOT_FORWARDED);
+        return core.telemetry.reject_command(command, NOT_FORWARDED);
     }
     let is_large = args.was_received_apart(LARGE_REQUEST);
     let may_block = command.may_block(args) || is_large && is_restore(command);
@@ -84,12 +65,11 @@ pub fn forward(
     } else {
         client.count_commands(1)
     }
-    let mut forwarder = core.forwarder();
-    let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
+    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
     let header = Header {
         is_confined: confined.is_some(),
-        ..forwarder.header(client, kind, command, slot, reply_seq)
+        ..header_of(&core.tracking, client, kind, command, slot, reply_seq)
     };
     let (words, with_body): (Words<'_>, Args<'_>);
     let args = match &confined {
@@ -105,132 +85,117 @@ pub fn forward(
     client.set_ahead(Ahead::InSlot(slot));
     if via == Via::Gate {
         if core_index != header.session.core {
-            forwarder.telemetry.count_forwarded();
+            core.telemetry.count_forwarded();
         }
-        client.set_ahead(forwarder.ingress.outbox.add(core_index, &header, command, args));
+        client.set_ahead(core.ingress.outbox.add(core_index, &header, command, args));
     } else if is_large && confined.is_none() {
-        forwarder.ingress.large_request =
+        core.ingress.large_request =
             Some((core_index, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
     } else {
-        forwarder.send(&header, args, core_index);
+        send_request(core, &header, args, core_index);
     }
     Ok(())
 }
 
-impl<'a> Forwarder<'a> {
+impl Ingress {
     #[inline]
-    pub(super) fn outbox(self) -> &'a mut Outbox {
-        &mut self.ingress.outbox
+    pub(super) fn outbox(&mut self) -> &mut Outbox {
+        &mut self.outbox
     }
+}
 
-    pub(super) fn process(&self) -> &'a Process {
-        self.env.process()
+/// Sends the request that has just been forwarded, if it is a large one.
+#[inline]
+pub fn send_large_request(core: &mut Core) {
+    if let Some((core_index, header, args)) = core.ingress.large_request.take() {
+        core.telemetry.count_forwarded();
+        core.mesh.send_in_order(core_index, SizedMessage::large_request(header, args));
     }
+}
 
-    #[inline]
-    pub(super) fn has_work(&self) -> bool {
-        self.ingress.has_work()
+/// Makes `core_index` forget the watched keys and the blocked command of a client of this core.
+pub fn forget_remote(core: &mut Core, client: &Client, core_index: u16) {
+    let command = table::find(b"unwatch").expect("the table has UNWATCH");
+    send_request(
+        core,
+        &header_of(&core.tracking, client, Kind::Forget, command, Slot::ZERO, 0),
+        &Args::new(&[]),
+        core_index,
+    );
+}
+
+/// Reserves the position of a reply, and returns its number.
+#[inline]
+pub(super) fn reserve_reply(clients: &mut Clients, client: &mut Client, entry: ReplyEntry) -> u32 {
+    clients.reserve_reply(client, entry)
+}
+
+/// Sends a request, and counts it.
+#[inline]
+pub(super) fn send_request(core: &mut Core, header: &Header, args: &Args<'_>, core_index: u16) {
+    core.telemetry.count_forwarded();
+    write_frame(core, header, args, core_index);
+}
+
+/// Sends a request to all siblings.
+pub(super) fn send_to_all(core: &mut Core, header: &Header, args: &Args<'_>) {
+    core.mesh.siblings().for_each(|core_index| send_request(core, header, args, core_index));
+}
+
+/// Sends a further frame of a request.
+#[inline]
+pub(super) fn write_frame(core: &mut Core, header: &Header, args: &Args<'_>, core_index: u16) {
+    if let Some(out) = core.mesh.requests(core_index) {
+        frame::write_request(out, header, args);
     }
+}
 
-    /// Sends the request that has just been forwarded, if it is a large one.
-    #[inline]
-    pub fn send_large_request(&mut self) {
-        if let Some((core, header, args)) = self.ingress.large_request.take() {
-            self.telemetry.count_forwarded();
-            self.mesh.send_in_order(core, SizedMessage::large_request(header, args));
-        }
+/// What a sibling must know of a request and its client.
+#[inline]
+pub(super) fn header_of(
+    tracking: &Tracking,
+    client: &Client,
+    kind: Kind,
+    command: CommandRef,
+    slot: Slot,
+    reply_seq: u32,
+) -> Header {
+    Header {
+        kind,
+        proto: client.proto(),
+        command: command.id,
+        slot,
+        db: client.db(),
+        session: client.session(),
+        reply_seq,
+        user: client.user().id(),
+        tracks: client.tracks_reads() && tracking.remembers(client.index()),
+        counts: kind != Kind::Part,
+
+        is_confined: false,
+        no_touch: client.is_no_touch(),
+        hops: 0,
     }
+}
 
-    /// Makes `core` forget the watched keys and the blocked command of a client of this core.
-    pub fn forget_remote(&mut self, client: &Client, core: u16) {
-        let command = table::find(b"unwatch").expect("the table has UNWATCH");
-        self.send(&self.header(client, Kind::Forget, command, Slot::ZERO, 0), &Args::new(&[]), core);
+/// The core that serves `slot`, as far as this one, number `own`, knows.
+#[inline]
+pub(super) fn owner_of(cluster: &Cluster, own: u16, slot: Slot) -> Option<u16> {
+    route::serving_core(cluster, own, slot)
+}
+
+/// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.
+pub(super) fn core_of_slot(cluster: &Cluster, client: &Client, slot: Slot) -> Result<Option<u16>, Error> {
+    let own = client.session().core;
+    if let Some(core) = route::replicating_core(cluster, own, slot) {
+        return Ok(Some(core).filter(|core| *core != own));
     }
-
-    /// Reserves the position of a reply, and returns its number.
-    #[inline]
-    pub(super) fn reserve_reply(&mut self, client: &mut Client, entry: ReplyEntry) -> u32 {
-        self.clients.reserve_reply(client, entry)
-    }
-
-    /// Queues the pieces of a request, and reserves the position of its reply; see [`Mesh::queue_pieces`].
-    pub(super) fn queue_pieces(
-        &mut self,
-        client: &mut Client,
-        pieces: &mut Pieces,
-        assembly: impl FnOnce() -> Option<Assembly>,
-    ) -> Result<(), Refusal> {
-        let reserve = || Some(self.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly()?))));
-        self.mesh.queue_pieces(pieces, reserve)
-    }
-
-    /// Sends a request, and counts it.
-    #[inline]
-    pub(super) fn send(&mut self, header: &Header, args: &Args<'_>, core: u16) {
-        self.telemetry.count_forwarded();
-        self.write_frame(header, args, core);
-    }
-
-    /// Sends a request to all siblings.
-    pub(super) fn send_to_all(&mut self, header: &Header, args: &Args<'_>) {
-        self.mesh.siblings().for_each(|core| self.send(header, args, core));
-    }
-
-    /// Sends a further frame of a request.
-    #[inline]
-    pub(super) fn write_frame(&mut self, header: &Header, args: &Args<'_>, core: u16) {
-        if let Some(out) = self.mesh.requests(core) {
-            frame::write_request(out, header, args);
-        }
-    }
-
-    /// What a sibling must know of a request and its client.
-    #[inline]
-    pub(super) fn header(
-        &self,
-        client: &Client,
-        kind: Kind,
-        command: CommandRef,
-        slot: Slot,
-        reply_seq: u32,
-    ) -> Header {
-        Header {
-            kind,
-            proto: client.proto(),
-            command: command.id,
-            slot,
-            db: client.db(),
-            session: client.session(),
-            reply_seq,
-            user: client.user().id(),
-            tracks: client.tracks_reads() && self.tracking.remembers(client.index()),
-            counts: kind != Kind::Part,
-
-            is_confined: false,
-            no_touch: client.is_no_touch(),
-            hops: 0,
-        }
-    }
-
-    /// The core that serves `slot`, as far as this one, number `own`, knows.
-    #[inline]
-    pub(super) fn owner_of(&self, own: u16, slot: Slot) -> Option<u16> {
-        route::serving_core(self.cluster, own, slot)
-    }
-
-    /// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.
-    pub(super) fn core_of_slot(&self, client: &Client, slot: Slot) -> Result<Option<u16>, Error> {
-        let own = client.session().core;
-        if let Some(core) = route::replicating_core(self.cluster, own, slot) {
-            return Ok(Some(core).filter(|core| *core != own));
-        }
-        match self.cluster.owner(slot) {
-            Owner::Me => Ok(None),
-            Owner::None => Err(route::NOT_SERVED),
-            Owner::Node(node) => match route::core_of_node(self.cluster, node) {
-                Some(core) => Ok(Some(core)),
-                None => Err(route::moved(self.cluster, slot, node, client.transport())),
-            },
-        }
+    match cluster.owner(slot) {
+        Owner::Me => Ok(None),
+        Owner::None => Err(route::NOT_SERVED),
+        Owner::Node(node) => match route::core_of_node(cluster, node) {
+            Some(core) => Ok(Some(core)),
+            None => Err(route::moved(cluster, slot, node, client.transport())),
+        },
     }
 }

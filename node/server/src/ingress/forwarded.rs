@@ -13,14 +13,15 @@ use runtime::clock::TscInstant;
 use crate::admin::report::ReportRequest;
 use crate::blocking::{confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
+use crate::client::log_clients::set_log_client;
 use crate::client::transaction::exec_abort_for;
 use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::eviction::make_room;
-use crate::ingress::CallCounter;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
+use crate::ingress::{answers, count_call, count_script_call};
 use crate::keyspace::{end_watches, watch_key};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
@@ -28,6 +29,7 @@ use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::scripts::{Caller, Reach, with_internal_client};
+use crate::{prefetch, tracking};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the
 /// owner.
@@ -113,10 +115,10 @@ fn prefetch_frames(core: &Core, frames: &[u8]) -> usize {
     let next = || (!rest.is_empty()).then(|| frame::skip_request(&mut rest));
     for (slot, key) in iter::from_fn(next).take(REQUESTS) {
         if let Some(key) = key {
-            core.prefetcher().prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key));
+            prefetch::prefetch_slot_of(&core.cluster, &core.data, &mut batch, PrefetchKey::of_key(slot, key));
         }
     }
-    core.prefetcher().prefetch_entries(&batch);
+    prefetch::prefetch_entries(&core.data, &batch);
     rest.len()
 }
 
@@ -142,7 +144,7 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
     }
     reply.proto = header.proto;
     if header.tracks {
-        core.invalidator().hold_invalidations(header.session);
+        tracking::hold_invalidations(core, header.session);
     }
     let noted = core.telemetry.log_mark();
     let outcome = match admitted {
@@ -157,13 +159,13 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
     if let Err(error) = outcome {
         core.telemetry.fail(reply, (0, 0), &error);
     }
-    core.log_clients().set_log_client(header.session, noted);
+    set_log_client(core, header.session, noted);
     if !reply.is_empty() {
         core.telemetry.finish_request(reply.len());
-        core.answerer().answer(header.session, header.reply_seq, reply);
+        answers::answer(core, header.session, header.reply_seq, reply);
     }
     if header.tracks {
-        core.invalidator().release_invalidations();
+        tracking::release_invalidations(core);
     }
     reply.clear();
     if has_script {
@@ -231,7 +233,7 @@ fn admit_frame(
     let flags = core.flags_of(command, args);
     let on_replicas = OnReplicas::of(&core.env, &core.cluster, true, || flags);
     let route_flags = RouteFlags { on_replicas, ..route_flags_of(header) };
-    let route = core.key_reader().route(command, args, header.db, header.slot, route_flags);
+    let route = core.data.route(&core.env, &core.cluster, command, args, header.db, header.slot, route_flags);
     // It waits here until the replicas know that its key has left.
     let is_leaving = matches!(route, Route::Ask(_))
         && core.migration.holds_command(Some(header.slot), command, args, || flags);
@@ -332,7 +334,7 @@ fn run_frame(
     };
     if may_block {
         // Only such a command has a request of its own; commands in a transaction do not.
-        let CallCounter { env, telemetry, .. } = core.call_counter();
+        let Core { env, telemetry, .. } = core;
         telemetry.log_large_request(env, command, args);
     }
     let (session, context) = (header.session, context_of(header, may_block));
@@ -344,13 +346,7 @@ fn run_frame(
                 Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
             let outcome = core.run_forwarded_script(caller, command, args, reply);
             if was_suspended || !core.scripting.is_suspended() {
-                core.call_counter().count_script(
-                    command,
-                    args,
-                    start,
-                    outcome.is_err(),
-                    reply.len() - before,
-                );
+                count_script_call(core, command, args, start, outcome.is_err(), reply.len() - before);
             }
             outcome
         }
@@ -398,7 +394,7 @@ fn exec_frames(core: &mut Core, exec: &Header, count: usize, queue: &[u8], reply
         }
         core.end_batch();
     }
-    core.call_counter().count(exec.command(), &Args::new(&[b"exec"]), start, false);
+    count_call(core, exec.command(), &Args::new(&[b"exec"]), start, false);
 }
 
 /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.

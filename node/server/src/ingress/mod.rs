@@ -32,7 +32,7 @@ mod slot_scripts;
 #[cfg(test)]
 mod tests;
 
-pub use answers::take_replies;
+pub use answers::{answer, end_wait, take_replies};
 use bytes::Bytes;
 use commands::Args;
 use commands::table::CommandRef;
@@ -41,7 +41,7 @@ pub use cross_core::{
     rerun_cross_core_wait, run_data_across_cores, run_server_command,
 };
 pub use fan_out::on_report;
-pub use forward::{Via, forward};
+pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
 pub use queued::{run_pieces, submit_pipelines};
@@ -52,14 +52,13 @@ pub use slot_scripts::finish_script;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::core::Core;
 use crate::ingress::lent_replies::{LentReplies, LentReply};
 use crate::ingress::queued::Outbox;
 use crate::mesh::frame::Header;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::Propagation;
-use crate::scripts::Scripting;
-use crate::telemetry::{CommandRun, Telemetry};
+use crate::telemetry::CommandRun;
 
 /// What a core keeps for requests and replies between it and its siblings.
 #[derive(Default)]
@@ -108,43 +107,30 @@ impl Ingress {
     }
 }
 
-view! {
-    /// Counts the commands that the ingress runs in a way of its own.
-    pub struct CallCounter<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        propagation: &'a Propagation,
-        scripting: &'a Scripting,
-    }
-    pub fn call_counter(&mut self);
+fn command_run<'a>(
+    propagation: &Propagation,
+    command: CommandRef,
+    args: &'a Args<'a>,
+    start: TscInstant,
+    failed: bool,
+) -> CommandRun<'a> {
+    CommandRun { command, args, start, failed, is_nested: propagation.batch().depth() > 0 }
 }
 
-impl CallCounter<'_> {
-    fn run<'a>(
-        &self,
-        command: CommandRef,
-        args: &'a Args<'a>,
-        start: TscInstant,
-        failed: bool,
-    ) -> CommandRun<'a> {
-        CommandRun { command, args, start, failed, is_nested: self.propagation.batch().depth() > 0 }
-    }
+/// Counts a server command that began at `start`.
+fn count_call(core: &mut Core, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
+    core.telemetry.count_command(&core.env, command_run(&core.propagation, command, args, start, failed));
+}
 
-    /// Counts a server command that began at `start`.
-    fn count(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-        self.telemetry.count_command(self.env, self.run(command, args, start, failed));
-    }
-
-    /// Counts a script, whose reply has `bytes_out` bytes.
-    fn count_script(
-        &mut self,
-        command: CommandRef,
-        args: &Args<'_>,
-        start: TscInstant,
-        failed: bool,
-        bytes_out: usize,
-    ) {
-        let run = self.run(command, args, start, failed);
-        self.telemetry.count_server_command(self.env, run, bytes_out, self.scripting.is_running());
-    }
+/// Counts a script, whose reply has `bytes_out` bytes.
+fn count_script_call(
+    core: &mut Core,
+    command: CommandRef,
+    args: &Args<'_>,
+    start: TscInstant,
+    failed: bool,
+    bytes_out: usize,
+) {
+    let run = command_run(&core.propagation, command, args, start, failed);
+    core.telemetry.count_server_command(&core.env, run, bytes_out, core.scripting.is_running());
 }

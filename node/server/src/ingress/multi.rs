@@ -10,6 +10,7 @@ use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::permissions::permit_in_exec;
 use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
+use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, write_frame};
 use crate::keyspace::watch_key;
 use crate::mesh::frame::Kind;
 use crate::pubsub::monitor::notify_monitors;
@@ -21,16 +22,18 @@ pub fn watch_on_process(
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
-    let mut forwarder = core.forwarder();
-    let owners = args[1..].iter().map(|key| forwarder.core_of_slot(client, key_slot(key)));
+    let owners = args[1..].iter().map(|key| core_of_slot(&core.cluster, client, key_slot(key)));
     let owners = owners.collect::<Result<Vec<_>, _>>()?;
     let reply_seq = match owners.iter().flatten().count() {
         0 => {
             client.reply_mut().ok();
             0
         }
-        parts => forwarder
-            .reserve_reply(client, ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts)))),
+        parts => reserve_reply(
+            &mut core.clients,
+            client,
+            ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts))),
+        ),
     };
     for (key, owner) in args[1..].iter().zip(owners) {
         let Some(core_index) = owner else {
@@ -40,9 +43,8 @@ pub fn watch_on_process(
         };
         let db = client.db();
         client.open_transaction().watch_at(core_index, db, key);
-        let mut forwarder = core.forwarder();
-        let header = forwarder.header(client, Kind::Watch, command, key_slot(key), reply_seq);
-        forwarder.send(&header, &Args::new(&[args[0], key]), core_index);
+        let header = header_of(&core.tracking, client, Kind::Watch, command, key_slot(key), reply_seq);
+        send_request(core, &header, &Args::new(&[args[0], key]), core_index);
     }
     Ok(())
 }
@@ -56,25 +58,21 @@ pub fn forward_transaction(
     slot: Slot,
 ) {
     let Some(transaction) = client.take_transaction() else { return };
-    let mut forwarder = core.forwarder();
-    let reply_seq = forwarder.reserve_reply(client, ReplyEntry::Pending);
+    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Pending);
     client.count_commands(1);
     let count = IntegerText::new(transaction.queue().len() as i64);
-    let header = forwarder.header(client, Kind::Exec, exec, slot, reply_seq);
-    forwarder.send(&header, &Args::new(&[count.as_bytes()]), core_index);
+    let header = header_of(&core.tracking, client, Kind::Exec, exec, slot, reply_seq);
+    send_request(core, &header, &Args::new(&[count.as_bytes()]), core_index);
     for queued in transaction.queue() {
         let (command, words) = (queued.command, queued.words());
         let args = &Args::new(&words);
         notify_monitors(core, client, command, args, core_index);
         let permitted = permit_in_exec(core, client, command, args);
         let kind = if permitted.is_ok() { Kind::Queued } else { Kind::Refused };
-        let mut forwarder = core.forwarder();
-        let header = forwarder.header(client, kind, command, slot, reply_seq);
+        let header = header_of(&core.tracking, client, kind, command, slot, reply_seq);
         match permitted {
-            Ok(()) => forwarder.write_frame(&header, args, core_index),
-            Err(error) => {
-                forwarder.write_frame(&header, &Args::new(&[error.as_str().as_bytes()]), core_index)
-            }
+            Ok(()) => write_frame(core, &header, args, core_index),
+            Err(error) => write_frame(core, &header, &Args::new(&[error.as_str().as_bytes()]), core_index),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::cluster_node::route::{self, KeySlots};
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::core::Core;
-use crate::ingress::cross_core::{self, Locator, OpenRequest, counts_moving_keys};
+use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled, serving_sibling};
 use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
 use crate::ingress::queued;
@@ -67,7 +67,7 @@ pub fn choose_path(
     if !client.has_reply_queue() || client.in_multi() && command.cross_core != CrossCore::Exec {
         return Some(path);
     }
-    let is_in_outbox = client.ahead() == core.forwarder().outbox().ahead();
+    let is_in_outbox = client.ahead() == core.ingress.outbox().ahead();
     if path == Path::Pipeline && is_in_outbox {
         return Some(Path::Outbox);
     }
@@ -103,7 +103,7 @@ pub(super) fn path_of(
             match core.scripting.keys_of(core.env.config(), command, args) {
                 _ if core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,
                 // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
-                _ if client.in_multi() || core.locator().cluster().is_process_of_replicas() => {
+                _ if client.in_multi() || core.cluster.is_process_of_replicas() => {
                     return Path::AnyCore;
                 }
                 ScriptKeys::Confined if args[2] == b"1" => true,
@@ -180,9 +180,9 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 /// Whether a request must be atomic on any cores.
 fn is_cross_core(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
-        (_, CrossCore::Exec) => client.transaction().is_some_and(|transaction| {
-            needs_more_than_one_slot(&core.locator(), transaction, client.is_pipelining())
-        }),
+        (_, CrossCore::Exec) => client
+            .transaction()
+            .is_some_and(|transaction| needs_more_than_one_slot(core, transaction, client.is_pipelining())),
         (_, CrossCore::Script) => true,
         _ if queued::is_message(command) => queued::has_publisher(core, command, args),
         (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(&core.env, command),
@@ -192,14 +192,14 @@ fn is_cross_core(core: &Core, client: &Client, command: CommandRef, args: &Args<
 
 /// Whether a transaction runs and needs more than data commands on one slot, with its watched keys on that core. In a
 /// pipeline it is not sent there as a message, for which the next request would wait.
-fn needs_more_than_one_slot(locator: &Locator<'_>, transaction: &Transaction, is_pipelining: bool) -> bool {
+fn needs_more_than_one_slot(core: &Core, transaction: &Transaction, is_pipelining: bool) -> bool {
     let is_plain = |slot: Slot| {
         let siblings = transaction.watched_siblings();
-        let watched_there = match locator.serving_sibling(slot) {
-            Some(core) => {
-                !is_pipelining && !transaction.watches_here() && siblings.iter().all(|one| *one == core)
+        let watched_there = match serving_sibling(&core.cluster, slot) {
+            Some(core_index) => {
+                !is_pipelining && !transaction.watches_here() && siblings.iter().all(|one| *one == core_index)
             }
-            None => siblings.is_empty() && locator.serves_settled(slot),
+            None => siblings.is_empty() && serves_settled(&core.cluster, slot),
         };
         watched_there
             && transaction.queue().iter().all(|queued| {

@@ -1,6 +1,7 @@
 //! Work in another database than number 0, and changes of whole databases: FLUSHALL, FLUSHDB, SWAPDB.
 
 use base::key_slot;
+use cluster::Cluster;
 use commands::table::CommandRef;
 use commands::{Args, CommandResult, DatabaseChange, Expire, ExpiredKeys};
 use store::{DbIndex, Keyspace, Value};
@@ -8,7 +9,9 @@ use store::{DbIndex, Keyspace, Value};
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::{TRY_AGAIN, is_moving};
 use crate::core::Core;
-use crate::keyspace::{BulkChange, Data, KeyReader, KeyWriter, key_exists};
+use crate::keyspace::watch::Watch;
+use crate::keyspace::{BulkChange, Data, key_exists};
+use crate::process::env::Env;
 
 /// Runs `work` with database `db` selected: lookups, notifications and propagated commands are about that one.
 #[inline(always)]
@@ -61,7 +64,7 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
         DatabaseChange::Swap(one, other) if one == other => {}
         DatabaseChange::Swap(one, other) => {
             tell_observers(core, |db| db == one || db == other);
-            core.key_writer().swap(one, other);
+            core.data.swap(&core.env, &mut core.watch, one, other);
         }
     }
 }
@@ -80,24 +83,24 @@ pub fn flush_all(core: &mut Core) {
 /// Tells all who depend on keys of some databases that these are about to change.
 fn tell_observers(core: &mut Core, changes: impl Fn(DbIndex) -> bool) {
     core.before_bulk_change(BulkChange::Databases);
-    core.key_writer().break_watches(changes);
+    core.data.break_watches(&core.env, &mut core.watch, changes);
 }
 
-impl KeyWriter<'_> {
-    fn swap(&mut self, one: DbIndex, other: DbIndex) {
-        self.data.keys.swap(one, other);
-        self.watch.replaced_by_expired(|watched| {
+impl Data {
+    fn swap(&mut self, env: &Env, watch: &mut Watch, one: DbIndex, other: DbIndex) {
+        self.keys.swap(one, other);
+        watch.replaced_by_expired(|watched| {
             [one, other].contains(&watched.db)
-                && watched.entry_in(&self.data.keys).is_some_and(|entry| entry.is_expired(self.env.now_ms()))
+                && watched.entry_in(&self.keys).is_some_and(|entry| entry.is_expired(env.now_ms()))
         });
-        self.break_watches(|db| db == one || db == other);
-        self.data.dirty += 1;
+        self.break_watches(env, watch, |db| db == one || db == other);
+        self.dirty += 1;
     }
 
     /// Counts the watched keys that exist in some databases as changed.
-    pub fn break_watches(&mut self, changes: impl Fn(DbIndex) -> bool) {
-        let (keys, now_ms) = (&self.data.keys, self.env.now_ms());
-        self.watch.written_if(|watched| {
+    pub fn break_watches(&mut self, env: &Env, watch: &mut Watch, changes: impl Fn(DbIndex) -> bool) {
+        let (keys, now_ms) = (&self.keys, env.now_ms());
+        watch.written_if(|watched| {
             changes(watched.db)
                 && watched
                     .entry_in(keys)
@@ -106,27 +109,28 @@ impl KeyWriter<'_> {
     }
 
     /// Sets `key` in the selected database unless it exists (DEBUG POPULATE). Only WATCH learns of it.
-    pub fn populate(&mut self, key: &[u8], value: &[u8]) {
-        let mut db = self.data.db(self.env.now_ms());
+    pub fn populate(&mut self, env: &Env, watch: &mut Watch, key: &[u8], value: &[u8]) {
+        let mut db = self.db(env.now_ms());
         if !db.exists(key) {
             db.set(key, Value::Bytes(value), Expire::Clear);
-            self.watch.written(self.data.keys.selected(), key);
+            watch.written(self.keys.selected(), key);
         }
     }
 }
 
-impl KeyReader<'_> {
+impl Data {
     /// Refuses MOVE or COPY into another database while MIGRATE has moved the slot in part: the key there may be on the
     /// other node.
     pub fn check_other_database(
         &self,
+        cluster: &Cluster,
         command: CommandRef,
         args: &Args<'_>,
         context: ExecContext,
     ) -> CommandResult {
         let is_split =
-            |(db, key): (i64, &[u8])| db != i64::from(context.db) && is_moving(self.cluster, key_slot(key));
-        match commands::other_database(&command, args).is_some_and(is_split) && !self.data.is_replaying() {
+            |(db, key): (i64, &[u8])| db != i64::from(context.db) && is_moving(cluster, key_slot(key));
+        match commands::other_database(&command, args).is_some_and(is_split) && !self.is_replaying() {
             true => Err(TRY_AGAIN),
             false => Ok(()),
         }
@@ -136,11 +140,11 @@ impl KeyReader<'_> {
     ///
     /// # Errors
     /// A sentence for the log that names the way in.
-    pub fn check_loaded_databases(&self) -> Result<(), String> {
-        let general = &self.env.config().general;
-        let on_ingress = if self.env.process().has_ingress() { general.databases } else { 0 };
-        let needed = self.data.keys.in_use().into_iter().max().map_or(1, |db| u32::from(db) + 1);
-        if needed <= on_ingress.max(general.cluster_databases) || self.cluster.myself().is_replica() {
+    pub fn check_loaded_databases(&self, env: &Env, cluster: &Cluster) -> Result<(), String> {
+        let general = &env.config().general;
+        let on_ingress = if env.process().has_ingress() { general.databases } else { 0 };
+        let needed = self.keys.in_use().into_iter().max().map_or(1, |db| u32::from(db) + 1);
+        if needed <= on_ingress.max(general.cluster_databases) || cluster.myself().is_replica() {
             return Ok(());
         }
         Err(format!(

@@ -13,7 +13,7 @@ use runtime::log::notice;
 use store::{DbIndex, SlotTable};
 
 use crate::core::Core;
-use crate::keyspace::{BulkChange, Data, KeyReader, KeyWriter, delete_command, in_database};
+use crate::keyspace::{BulkChange, Data, delete_command, in_database};
 use crate::process::session::SessionId;
 
 impl Data {
@@ -28,7 +28,7 @@ impl Data {
 
 /// Whether `key` exists in the selected database. It is deleted if it has expired, as by a command.
 pub fn key_exists(core: &mut Core, key: &[u8]) -> bool {
-    let KeyWriter { env, data, .. } = core.key_writer();
+    let Core { env, data, .. } = core;
     data.snapshots.before_read(&data.keys, None, env.now_ms());
     let exists = data.db(env.now_ms()).exists(key);
     if !data.effects.expired.is_empty() {
@@ -39,7 +39,7 @@ pub fn key_exists(core: &mut Core, key: &[u8]) -> bool {
 
 /// Handles the deletion of the expired `key` outside of a command.
 pub(super) fn key_expired(core: &mut Core, key: &[u8]) {
-    let KeyWriter { env, telemetry, data, .. } = core.key_writer();
+    let Core { env, telemetry, data, .. } = core;
     let name = delete_command(env.config().keyspace.lazyfree_lazy_expire);
     telemetry.count_expired_keys(1);
     data.effects.reset();
@@ -50,7 +50,7 @@ pub(super) fn key_expired(core: &mut Core, key: &[u8]) {
 
 /// Evicts `key` from the selected database.
 pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
-    let KeyWriter { env, telemetry, data, .. } = core.key_writer();
+    let Core { env, telemetry, data, .. } = core;
     if !data.remove(slot, key) {
         return;
     }
@@ -88,7 +88,7 @@ pub fn delete_migrated(core: &mut Core, session: SessionId, slot: Slot, keys: &[
 /// it.
 pub fn remove_slots(core: &mut Core, slots: &SlotSet) -> Vec<(DbIndex, Slot, SlotTable)> {
     core.before_bulk_change(BulkChange::Slots(slots));
-    let KeyWriter { data, watch, .. } = core.key_writer();
+    let Core { data, watch, .. } = core;
     watch.written_if(|watched| slots.contains(watched.slot));
     slots.iter().for_each(|slot| data.before_slot_change(slot));
     let mut taken = Vec::new();
@@ -104,7 +104,7 @@ pub fn remove_slots(core: &mut Core, slots: &SlotSet) -> Vec<(DbIndex, Slot, Slo
 
 /// Deletes the keys of `slots`, which another node serves.
 pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
-    let name = delete_command(core.key_reader().env.config().keyspace.lazyfree_lazy_server_del);
+    let name = delete_command(core.env.config().keyspace.lazyfree_lazy_server_del);
     for (db, _, table) in remove_slots(core, slots) {
         if core.data.is_recording() {
             in_database(core, db, |core| {
@@ -118,7 +118,7 @@ pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
 /// After a failover at `since`: deletes the keys of slots that the old master was importing and that never became its
 /// own. The slots that this node is `importing` stay. Returns whether the owner of every slot with keys is now certain.
 pub fn delete_unowned_keys(core: &mut Core, since: u64, importing: &SlotSet) -> bool {
-    let KeyReader { cluster, data, .. } = core.key_reader();
+    let Core { cluster, data, .. } = &*core;
     let with_keys = data.keys.all_slots_with_keys().filter(|slot| !importing.contains(*slot)).collect();
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {

@@ -13,7 +13,7 @@ use store::{DbIndex, ExpireSlice, Expired, Keyspace};
 
 use crate::core::Core;
 use crate::keyspace::deletion::key_expired;
-use crate::keyspace::{Data, KeyReader, KeyWriter, in_database};
+use crate::keyspace::{Data, in_database};
 use crate::scheduler::{INTERVAL, SLICE};
 
 /// Share of the interval that active expiry may take at `active-expire-effort` 1. Each further level adds 2%.
@@ -40,13 +40,13 @@ pub async fn expire(core: &Rc<RefCell<Core>>, cron_start: Instant) {
         let budget = expire_some(&mut core.borrow_mut(), &mut spent);
         let Some(budget) = budget else { break };
         if cron_start.elapsed() > budget {
-            core.borrow_mut().key_writer().telemetry.count_expire_time_cap();
+            core.borrow_mut().telemetry.count_expire_time_cap();
             break;
         }
         executor::yield_now().await;
     }
-    let mut core = core.borrow_mut();
-    let KeyWriter { env, telemetry, .. } = core.key_writer();
+    let core = &mut *core.borrow_mut();
+    let Core { env, telemetry, .. } = core;
     telemetry.note_latency(env, "expire-cycle", spent);
 }
 
@@ -60,7 +60,7 @@ pub async fn free(core: &Rc<RefCell<Core>>) {
 /// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
 /// worthwhile.
 pub(super) fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
-    let KeyReader { env, cluster, data } = core.key_reader();
+    let Core { env, cluster, data, .. } = &*core;
     // A replica leaves deleting expired keys to its master.
     if core.is_keyspace_frozen()
         || !data.active_expire
@@ -94,7 +94,7 @@ pub(super) fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Durat
 /// Runs one step of active expiry in the selected database.
 fn expire_selected(core: &mut Core) -> ExpireSlice {
     let now_ms = clock::unix_ms();
-    let is_lazy = core.key_reader().env.config().keyspace.lazyfree_lazy_expire;
+    let is_lazy = core.env.config().keyspace.lazyfree_lazy_expire;
     let mut found = Vec::new();
     let mut step =
         core.data.keys.expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
@@ -104,7 +104,7 @@ fn expire_selected(core: &mut Core) -> ExpireSlice {
                 let Data { keys, snapshots, .. } = &mut core.data;
                 snapshots.removed(keys, slot, entry.view());
                 key_expired(core, entry.key());
-                core.key_writer().telemetry.count_actively_expired(1, 0);
+                core.telemetry.count_actively_expired(1, 0);
                 // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
                 if is_lazy {
                     core.data.garbage.push(entry);
@@ -119,7 +119,7 @@ fn expire_selected(core: &mut Core) -> ExpireSlice {
 
 /// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
 fn expire_fields(core: &mut Core, slot: Slot, key: &[u8], now_ms: u64) {
-    let KeyWriter { telemetry, data, .. } = core.key_writer();
+    let Core { telemetry, data, .. } = core;
     data.snapshots.before_read(&data.keys, Some(slot), now_ms);
     let mut entry = data.keys.get_mut(slot, key);
     let Some(hash) = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>()) else { return };

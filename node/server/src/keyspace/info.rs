@@ -24,62 +24,52 @@ use crate::telemetry::Fields;
 /// Maximum number of keys to examine. This takes about a millisecond.
 const SAMPLE_KEYS: usize = 8192;
 
-view! {
-    /// Reads the numbers of keys.
-    pub struct KeyspaceInfo<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        watch: &'a Watch,
-    }
-    pub fn keyspace_info(&self);
-}
-
-impl KeyspaceInfo<'_> {
+impl Watch {
     /// The number of clients that watch keys.
     pub fn add_watching_clients(&self, fields: &mut Fields) {
-        fields.sum("watching_clients", self.watch.sessions());
+        fields.sum("watching_clients", self.sessions());
     }
 
     /// The number of watched keys.
     pub fn add_watched_keys(&self, fields: &mut Fields) {
-        fields.sum("total_watched_keys", self.watch.len());
+        fields.sum("total_watched_keys", self.len());
     }
+}
 
+impl Data {
     /// The progress of lazy freeing.
     pub fn add_lazy_free(&self, fields: &mut Fields) {
-        fields.sum("lazyfree_pending_objects", self.data.garbage().len());
-        fields.sum("lazyfreed_objects", self.data.garbage().freed());
+        fields.sum("lazyfree_pending_objects", self.garbage().len());
+        fields.sum("lazyfreed_objects", self.garbage().freed());
     }
 
     /// The number of keys in all databases.
-    pub fn keys(&self) -> u64 {
-        self.data.keys().sum(Keyspace::len) as u64
+    pub fn key_count(&self) -> u64 {
+        self.keys().sum(Keyspace::len) as u64
     }
 
     /// The number of those that have an expiry.
     pub fn expiring_keys(&self) -> u64 {
-        self.data.keys().sum(Keyspace::expires_len) as u64
+        self.keys().sum(Keyspace::expires_len) as u64
     }
 
     /// The memory of the hash tables, in bytes.
     pub fn table_memory(&self) -> u64 {
-        self.data.keys().sum(Keyspace::table_bytes) as u64
+        self.keys().sum(Keyspace::table_bytes) as u64
     }
 
     /// Section Keyspace.
-    pub fn databases(&self) -> DatabaseSizes {
-        let in_use = self.data.keys().each().filter(|(_, keys)| !keys.is_empty());
-        let databases = in_use.map(|(db, keys)| (db, Database::of(keys, self.env.now_ms()))).collect();
-        DatabaseSizes { databases, is_left_out: !self.cluster.has_keys_of_process() }
+    pub fn database_sizes(&self, env: &Env, cluster: &Cluster) -> DatabaseSizes {
+        let in_use = self.keys().each().filter(|(_, keys)| !keys.is_empty());
+        let databases = in_use.map(|(db, keys)| (db, Database::of(keys, env.now_ms()))).collect();
+        DatabaseSizes { databases, is_left_out: !cluster.has_keys_of_process() }
     }
 
     /// Section Keysizes.
-    pub fn key_sizes(&self) -> KeySizes {
-        let mut sizes = KeySizes { is_left_out: !self.cluster.has_keys_of_process(), ..KeySizes::default() };
-        let in_use = || self.data.keys().each().filter(|(_, keys)| !keys.is_empty());
-        let (looks, mut random) =
-            (SAMPLE_KEYS.div_ceil(in_use().count().max(1)), Random::new(self.env.now_ms()));
+    pub fn key_sizes(&self, env: &Env, cluster: &Cluster) -> KeySizes {
+        let mut sizes = KeySizes { is_left_out: !cluster.has_keys_of_process(), ..KeySizes::default() };
+        let in_use = || self.keys().each().filter(|(_, keys)| !keys.is_empty());
+        let (looks, mut random) = (SAMPLE_KEYS.div_ceil(in_use().count().max(1)), Random::new(env.now_ms()));
         for (db, keys) in in_use() {
             if keys.len() <= looks {
                 keys.iter().for_each(|(_, entry)| {

@@ -26,39 +26,15 @@ pub mod snapshots;
 mod tests;
 pub mod watch;
 
-use cluster::{Cluster, SlotSet};
+use cluster::SlotSet;
 pub use data::Data;
 pub use databases::{change_databases, flush_all, in_database, prepare_other_database, with_expired_keys};
 pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
 pub use route::presence_of;
-use watch::Watch;
 pub use watch::{end_watches, watch_key};
 
 use crate::core::Core;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::telemetry::Telemetry;
-
-view! {
-    /// Answers questions about the keys.
-    pub struct KeyReader<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        data: &'a Data,
-    }
-    pub fn key_reader(&self);
-}
-
-view! {
-    /// Changes keys and counts the changes.
-    pub struct KeyWriter<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        data: &'a mut Data,
-        watch: &'a mut Watch,
-    }
-    pub fn key_writer(&mut self);
-}
 
 impl Core {
     /// Passes the recorded changes on. `actor` is the client that made them, if any.

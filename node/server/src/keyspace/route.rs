@@ -1,13 +1,15 @@
 //! Routes a command by the keys that this core has.
 
 use base::Slot;
+use cluster::Cluster;
 use commands::Args;
 use commands::table::{CommandRef, WRITE};
 use store::DbIndex;
 
 use crate::cluster_node::route;
 use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
-use crate::keyspace::KeyReader;
+use crate::keyspace::Data;
+use crate::process::env::Env;
 
 /// Counts the keys of a command.
 pub fn presence_of<'a>(
@@ -21,37 +23,38 @@ pub fn presence_of<'a>(
     presence
 }
 
-impl KeyReader<'_> {
+impl Data {
     /// Decides where a command on keys of `slot` runs.
     #[inline(always)]
     pub fn route(
         &self,
+        env: &Env,
+        cluster: &Cluster,
         command: CommandRef,
         args: &Args<'_>,
         db: DbIndex,
         slot: Slot,
         route_flags: RouteFlags,
     ) -> Route {
-        route::route(self.cluster, &command, slot, route_flags, || {
-            presence_of(command, args, |key| self.has_key(db, slot, key))
+        route::route(cluster, &command, slot, route_flags, || {
+            presence_of(command, args, |key| self.has_key(env, cluster, db, slot, key))
         })
     }
 
     /// Whether a command changes whole databases, and would uncover copies that MIGRATE has left on another node.
     #[inline(always)]
-    pub fn uncovers_copies(&self, command: CommandRef) -> bool {
+    pub fn uncovers_copies(&self, cluster: &Cluster, command: CommandRef) -> bool {
         command.is_on_all_keys()
             && command.has(WRITE)
-            && !self.data.is_replaying()
-            && self.cluster.interrupted_moves().any(|slot| self.data.keys.total_in_slot(slot) > 0)
+            && !self.is_replaying()
+            && cluster.interrupted_moves().any(|slot| self.keys.total_in_slot(slot) > 0)
     }
 
     /// Whether a key of a slot that MIGRATE is moving counts as being here. A sibling must not create it again before it is
     /// deleted here, or the replicas of the process would get the deletion last.
-    pub fn has_key(&self, db: DbIndex, slot: Slot, key: &[u8]) -> bool {
-        let entry = self.data.keys.get_in(db, slot, key);
-        entry.is_some_and(|entry| {
-            !entry.is_expired(self.env.now_ms()) || route::migrates_to_sibling(self.cluster, slot)
-        })
+    pub fn has_key(&self, env: &Env, cluster: &Cluster, db: DbIndex, slot: Slot, key: &[u8]) -> bool {
+        let entry = self.keys.get_in(db, slot, key);
+        entry
+            .is_some_and(|entry| !entry.is_expired(env.now_ms()) || route::migrates_to_sibling(cluster, slot))
     }
 }

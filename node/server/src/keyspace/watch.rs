@@ -12,7 +12,6 @@ use store::{Databases, DbIndex, EntryRef};
 
 use crate::cluster_node::route::migrates_to_sibling;
 use crate::core::Core;
-use crate::keyspace::{KeyReader, KeyWriter};
 use crate::process::session::SessionId;
 
 /// The watched keys, and the clients that watch them.
@@ -156,7 +155,7 @@ impl Watch {
 
 /// Adds `key` to the keys that `session` watches.
 pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
-    let KeyWriter { env, data, watch, .. } = core.key_writer();
+    let Core { env, data, watch, .. } = core;
     let was_expired = is_over(data.keys.get_in(db, slot, key), env.now_ms());
     watch.add(session, WatchedKey { key: Bytes::copy_from_slice(key), db, slot, was_expired });
     core.update_event_recording();
@@ -166,7 +165,7 @@ pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, k
 /// since it was watched has changed, even if it is not deleted yet. So has one that is missing in a slot of the ingress
 /// which MIGRATE is moving, because it may have been written on the other core.
 pub fn end_watches(core: &mut Core, session: SessionId) -> bool {
-    let (KeyReader { env, cluster, data }, watch) = (core.key_reader(), &core.watch);
+    let Core { env, cluster, data, watch, .. } = &*core;
     let has_changed = |watched: &WatchedKey| match watched.entry_in(&data.keys) {
         None => env.process().has_ingress() && migrates_to_sibling(cluster, watched.slot),
         entry => !watched.was_expired && is_over(entry, env.now_ms()),

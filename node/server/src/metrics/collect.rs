@@ -10,8 +10,10 @@ use runtime::executor;
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
+use crate::metrics::probes::health_of;
 use crate::metrics::questions::{Answer, PendingQuestion, Question};
 use crate::metrics::sample::report;
+use crate::metrics::slots::slot_runs;
 use crate::metrics::table::Scope;
 
 /// Time limit for the answers of siblings.
@@ -19,13 +21,12 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Answers a question for this core.
 fn answer(core: &Core, question: Question) -> Answer {
-    let observer = core.observer();
     match question {
         Question::Samples => Answer::Samples(report(core, Scope::Core)),
-        Question::Slots(metric) => Answer::Slots(observer.slot_runs(metric)),
-        Question::Health => Answer::Health(observer.health(&core.health_info())),
+        Question::Slots(metric) => Answer::Slots(slot_runs(core, metric)),
+        Question::Health => Answer::Health(health_of(core)),
         Question::HotKeys => {
-            Answer::HotKeys(observer.telemetry.hot_keys_report(observer.cluster.shard_slots()).map(Box::new))
+            Answer::HotKeys(core.telemetry.hot_keys_report(core.cluster.shard_slots()).map(Box::new))
         }
     }
 }

@@ -9,8 +9,9 @@ use std::sync::LazyLock;
 use cluster::Node;
 use serde_json::{Map, Value, json};
 
-use crate::admin::info::health::{CHECKS, HealthInfo};
-use crate::metrics::Observer;
+use crate::admin::info::health;
+use crate::admin::info::health::{CHECKS, masters_without_replica};
+use crate::core::Core;
 use crate::metrics::questions::SlotRun;
 use crate::metrics::table::METRICS;
 use crate::process::settings;
@@ -25,12 +26,7 @@ static HOST_NAME: LazyLock<String> =
     LazyLock::new(|| fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned());
 
 /// The state of the process, its cores and the cluster, as JSON.
-pub fn state(
-    core: &Observer<'_>,
-    health: &HealthInfo<'_>,
-    process: &Report,
-    cores: &[Option<Report>],
-) -> String {
+pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String {
     let locations = core.env.process().cores().iter().zip(core.mesh.node_ids()).zip(cores).enumerate();
     let cores = locations.map(|(index, ((location, id), report))| {
         json!({
@@ -56,8 +52,8 @@ pub fn state(
         "process": plain_values(process),
         "cores": cores.collect::<Vec<_>>(),
         "nodes": core.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
-        "machines": health.machines().iter().map(ids).collect::<Vec<_>>(),
-        "without_replica": ids(&health.masters_without_replica()),
+        "machines": health::machines(&core.cluster).iter().map(ids).collect::<Vec<_>>(),
+        "without_replica": ids(&masters_without_replica(core)),
         "checks": checks.collect::<Vec<_>>(),
     });
     state.to_string()
@@ -111,7 +107,7 @@ fn replicas(report: &Report) -> Vec<Value> {
 }
 
 /// A cluster node, as seen by the core that serves the metrics port.
-fn describe(core: &Observer<'_>, node: &Node) -> Value {
+fn describe(core: &Core, node: &Node) -> Value {
     let master = node.master.and_then(|master| core.cluster.node(master));
     let ranges = node.slots.ranges();
     json!({

@@ -21,26 +21,4 @@ pub mod serve;
 mod slots;
 mod table;
 
-use cluster::Cluster;
 pub use collect::answer_sibling;
-
-use crate::keyspace::Data;
-use crate::mesh::Mesh;
-use crate::process::env::Env;
-use crate::scripts::Scripting;
-use crate::storage::LoadState;
-use crate::telemetry::Telemetry;
-
-view! {
-    /// Reads what the probes and the dashboard show besides the metrics.
-    pub struct Observer<'a> {
-        env: &'a Env,
-        telemetry: &'a Telemetry,
-        mesh: &'a Mesh,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        scripting: &'a Scripting,
-        loading: &'a LoadState,
-    }
-    pub fn observer(&self);
-}

@@ -7,9 +7,8 @@ use std::rc::Rc;
 
 use runtime::executor;
 
-use crate::admin::info::health::HealthInfo;
+use crate::admin::info::health::awaits_sync;
 use crate::core::Core;
-use crate::metrics::Observer;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
 use crate::metrics::questions::{Answer, Health, Question};
@@ -34,17 +33,15 @@ const READY: &[Check] = &[
     Check { name: "replication", text: "waits for its master's data", fails: |core| core.awaits_sync },
 ];
 
-impl Observer<'_> {
-    /// What keeps this core from serving.
-    pub(super) fn health(&self, checks: &HealthInfo<'_>) -> Health {
-        Health {
-            is_loading: self.loading.is_loading(),
-            is_busy: self.scripting.is_busy(),
-            is_stopping: self.env.process().is_shutdown_requested(),
-            is_cluster_down: !self.cluster.is_ok(),
-            // A replica that has lost its master stays ready: it is about to take over.
-            awaits_sync: checks.awaits_sync(),
-        }
+/// What keeps this core from serving.
+pub(super) fn health_of(core: &Core) -> Health {
+    Health {
+        is_loading: core.loading.is_loading(),
+        is_busy: core.scripting.is_busy(),
+        is_stopping: core.env.process().is_shutdown_requested(),
+        is_cluster_down: !core.cluster.is_ok(),
+        // A replica that has lost its master stays ready: it is about to take over.
+        awaits_sync: awaits_sync(core),
     }
 }
 

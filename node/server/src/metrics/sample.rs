@@ -1,31 +1,10 @@
 //! Reads the metrics of a core.
 
-use cluster::Cluster;
-
-use crate::admin::info::health::HealthInfo;
 use crate::admin::info::{self, Section};
 use crate::core::Core;
-use crate::keyspace::info::KeyspaceInfo;
 use crate::metrics::table::{METRICS, Read, Scope};
-use crate::process::env::Env;
-use crate::replication::info::ReplicationInfo;
-use crate::storage::info::StorageInfo;
 use crate::telemetry::Sample;
-use crate::telemetry::info::TelemetryInfo;
 use crate::telemetry::sample::Report;
-use crate::tls::info::TlsInfo;
-
-/// What a metric is read from, if it is not a field of INFO.
-pub(super) struct Sources<'a> {
-    pub(super) env: &'a Env,
-    pub(super) cluster: &'a Cluster,
-    pub(super) health: HealthInfo<'a>,
-    pub(super) tls: TlsInfo<'a>,
-    pub(super) telemetry: TelemetryInfo<'a>,
-    pub(super) keyspace: KeyspaceInfo<'a>,
-    pub(super) storage: StorageInfo<'a>,
-    pub(super) replication: ReplicationInfo<'a>,
-}
 
 /// The sections of INFO in which the metrics of a scope have their fields.
 fn sections(scope: Scope) -> &'static [Section] {
@@ -40,20 +19,10 @@ fn sections(scope: Scope) -> &'static [Section] {
 /// The samples of all metrics with this scope. The others are left empty.
 pub(super) fn report(core: &Core, scope: Scope) -> Report {
     let info = info::fields(core, sections(scope));
-    let sources = Sources {
-        env: &core.env,
-        cluster: core.observer().cluster,
-        health: core.health_info(),
-        tls: core.tls_info(),
-        telemetry: core.telemetry_info(),
-        keyspace: core.keyspace_info(),
-        storage: core.storage_info(),
-        replication: core.replication_info(),
-    };
     let read = |read: &Read| match read {
         Read::Info(name) => info.iter().filter_map(|fields| fields.number(name)).map(Sample::plain).collect(),
-        Read::One(value) => vec![Sample::plain(value(&sources))],
-        Read::Many(values) => values(&sources),
+        Read::One(value) => vec![Sample::plain(value(core))],
+        Read::Many(values) => values(core),
     };
     METRICS.iter().map(|row| if row.scope == scope { read(&row.read) } else { Vec::new() }).collect()
 }

@@ -125,8 +125,8 @@ async fn respond(core: &RefCell<Core>, stream: &Stream, request: &Request) -> Re
         }
         "/api/state" => {
             let (process, cores) = reports(core).await;
-            let core = core.borrow();
-            Response::page(JSON, dashboard::state(&core.observer(), &core.health_info(), &process, &cores))
+            let core = &*core.borrow();
+            Response::page(JSON, dashboard::state(core, &process, &cores))
         }
         "/api/slots" => {
             let Some(metric) = request.query.strip_prefix("by=").and_then(SlotMetric::named) else {
@@ -166,17 +166,17 @@ async fn reports(core: &RefCell<Core>) -> (Report, Vec<Option<Report>>) {
 /// reported. While the default user has no password, `protected-mode` refuses remote connections.
 fn check_permission(core: &mut Core, stream: &Stream, request: &Request) -> Result<(), Response> {
     update_users(core);
-    let open = !core.authorizer().access().users().requires_auth();
+    let open = !core.access.users().requires_auth();
     if open && core.env.config().network.protected_mode && stream.is_remote() {
         return Err(Response::refusal("403 Forbidden"));
     }
-    let default = core.authorizer().access().users().default_user().clone();
+    let default = core.access.users().default_user().clone();
     let user = match &request.login {
         None if open => default,
         None => return Err(unauthorized()),
         Some((name, password)) => {
             let name = if name.is_empty() { acl::DEFAULT } else { name };
-            match core.authorizer().access().users().authenticate(name, password) {
+            match core.access.users().authenticate(name, password) {
                 Some(user) => user.clone(),
                 None => {
                     log_failed_login(core, name, stream);
@@ -202,11 +202,15 @@ fn unauthorized() -> Response {
 }
 
 fn log_failed_login(core: &mut Core, name: &[u8], stream: &Stream) {
-    core.authorizer().log_denial(Event {
-        reason: Reason::Auth,
-        context: Context::TopLevel,
-        object: b"metrics-port".to_vec(),
-        username: name.to_vec(),
-        client: format!("addr={}", stream.ips().0),
-    });
+    core.access.log_denial(
+        &core.env,
+        &mut core.telemetry,
+        Event {
+            reason: Reason::Auth,
+            context: Context::TopLevel,
+            object: b"metrics-port".to_vec(),
+            username: name.to_vec(),
+            client: format!("addr={}", stream.ips().0),
+        },
+    );
 }

@@ -2,7 +2,7 @@
 
 use base::Slot;
 
-use crate::metrics::Observer;
+use crate::core::Core;
 use crate::metrics::questions::{SlotMetric, SlotRun};
 
 impl SlotMetric {
@@ -16,18 +16,16 @@ impl SlotMetric {
     }
 }
 
-impl Observer<'_> {
-    /// Reads `metric` for all slots that this core serves, by range of slots.
-    pub(super) fn slot_runs(&self, metric: SlotMetric) -> Vec<SlotRun> {
-        let value = |slot| match metric {
-            SlotMetric::Keys => self.data.keys().total_in_slot(slot) as u64,
-            SlotMetric::Requests => self.telemetry.slot_cost(slot).requests,
-            SlotMetric::Cpu => self.telemetry.slot_cost(slot).cpu_us,
-        };
-        let run = |(first, last): (Slot, Slot)| {
-            let slots = (first.number()..=last.number()).filter_map(Slot::new);
-            SlotRun { first: first.number(), values: slots.map(value).collect() }
-        };
-        self.cluster.myself().slots.ranges().into_iter().map(run).collect()
-    }
+/// Reads `metric` for all slots that this core serves, by range of slots.
+pub(super) fn slot_runs(core: &Core, metric: SlotMetric) -> Vec<SlotRun> {
+    let value = |slot| match metric {
+        SlotMetric::Keys => core.data.keys().total_in_slot(slot) as u64,
+        SlotMetric::Requests => core.telemetry.slot_cost(slot).requests,
+        SlotMetric::Cpu => core.telemetry.slot_cost(slot).cpu_us,
+    };
+    let run = |(first, last): (Slot, Slot)| {
+        let slots = (first.number()..=last.number()).filter_map(Slot::new);
+        SlotRun { first: first.number(), values: slots.map(value).collect() }
+    };
+    core.cluster.myself().slots.ranges().into_iter().map(run).collect()
 }

@@ -5,8 +5,10 @@
 
 use cluster::Protection;
 
-use crate::metrics::sample::Sources;
+use crate::admin::info::health;
+use crate::core::Core;
 use crate::process::REDIS_VERSION;
+use crate::storage;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::{Sample, Samples};
 
@@ -52,9 +54,9 @@ pub(super) enum Read {
     /// From the INFO field with this name.
     Info(&'static str),
     /// A single number.
-    One(fn(&Sources<'_>) -> f64),
+    One(fn(&Core) -> f64),
     /// Several samples, distinguished by labels.
-    Many(fn(&Sources<'_>) -> Samples),
+    Many(fn(&Core) -> Samples),
 }
 
 impl Kind {
@@ -121,13 +123,13 @@ pub(super) const METRICS: &[Metric] = &[
         "storage_stalled_files",
         Kind::Gauge,
         "Files with which a storage thread has made no progress for 5 seconds",
-        Read::One(|core| core.storage.stalled_files() as f64),
+        Read::One(|core| storage::info::stalled_files(&core.env) as f64),
     ),
     of_process(
         "tls_certificate_days_left",
         Kind::Gauge,
         "Days until each `certificate` (server, client, ca) expires; negative once it has expired",
-        Read::Many(|core| core.tls.expiry_samples()),
+        Read::Many(|core| core.tls.expiry_samples(&core.env)),
     ),
     of_process(
         "process_cpu_seconds_total",
@@ -145,7 +147,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "health_check_failing",
         "1 if the core fails the health `check`, which has a `severity`: warning or critical",
-        Read::Many(|core| core.health.verdicts().samples()),
+        Read::Many(|core| health::verdicts(core).samples()),
     ),
     gauge("core_up", "1 if the core responded within one second; absent otherwise", Read::One(|_| 1.0)),
     gauge(
@@ -269,11 +271,11 @@ pub(super) const METRICS: &[Metric] = &[
         Read::Many(|core| core.telemetry.denial_samples()),
     ),
     // Keys and memory.
-    gauge("keys", "Number of keys", Read::One(|core| core.keyspace.keys() as f64)),
+    gauge("keys", "Number of keys", Read::One(|core| core.data.key_count() as f64)),
     gauge(
         "keys_expiring",
         "Number of keys with an expiration",
-        Read::One(|core| core.keyspace.expiring_keys() as f64),
+        Read::One(|core| core.data.expiring_keys() as f64),
     ),
     counter("keyspace_hits_total", "Successful key lookups", Read::Info("keyspace_hits")),
     counter("keyspace_misses_total", "Failed key lookups", Read::Info("keyspace_misses")),
@@ -302,17 +304,17 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_replica_lag_bytes",
         "Bytes that each `replica` has not acknowledged",
-        Read::Many(|core| core.replication.lag_bytes_samples()),
+        Read::Many(|core| core.replication.lag_bytes_samples(&core.env)),
     ),
     gauge(
         "replication_replica_lag_seconds",
         "Time since the last acknowledgment from each `replica`",
-        Read::Many(|core| core.replication.lag_seconds_samples()),
+        Read::Many(|core| core.replication.lag_seconds_samples(&core.env)),
     ),
     gauge(
         "replication_link_up",
         "On a replica core, and in a process that is a replica, 1 if the link to its master is up",
-        Read::Many(|core| flag(core.replication.is_link_up())),
+        Read::Many(|core| flag(core.replication.reported_link_is_up())),
     ),
     gauge(
         "replication_link_silent_seconds",
@@ -388,7 +390,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "rdb_last_save_ok",
         "0 if the last save failed, otherwise 1",
-        Read::One(|core| f64::from(core.storage.last_save_ok())),
+        Read::One(|core| f64::from(core.saves.last_save_ok())),
     ),
     gauge("aof_enabled", "1 if the append-only file is enabled", Read::Info("aof_enabled")),
     gauge("aof_size_bytes", "Size of the append-only file", Read::Info("aof_current_size")),
@@ -400,11 +402,11 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "aof_write_ok",
         "0 if the last write to the append-only file failed, otherwise 1",
-        Read::Many(|core| flag(core.storage.last_aof_write_ok())),
+        Read::Many(|core| flag(core.aof.last_aof_write_ok())),
     ),
 ];
 
-fn build(core: &Sources<'_>) -> Samples {
+fn build(core: &Core) -> Samples {
     let labels = vec![
         ("version", env!("CARGO_PKG_VERSION").to_owned()),
         ("redis_version", REDIS_VERSION.to_owned()),
@@ -413,7 +415,7 @@ fn build(core: &Sources<'_>) -> Samples {
     vec![Sample { suffix: "", labels, value: 1.0 }]
 }
 
-fn process_cpu(_: &Sources<'_>) -> Samples {
+fn process_cpu(_: &Core) -> Samples {
     let cpu = Cpu::of_process();
     let sample = |mode, us: u64| Sample::labelled("mode", mode, us as f64 / 1e6);
     vec![sample("user", cpu.user_us), sample("system", cpu.system_us)]

@@ -12,10 +12,7 @@ use base::{NodeId, Slot};
 use cluster::SlotSet;
 
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::migration::Migration;
-use crate::process::env::Env;
 
 /// Slot moves whose barrier has not returned yet.
 #[derive(Default)]
@@ -46,19 +43,9 @@ impl SlotMoveBarrier {
     }
 }
 
-view! {
-    /// Sends barriers through the mesh.
-    pub struct BarrierSender<'a> {
-        env: &'a Env,
-        mesh: &'a mut Mesh,
-        migration: &'a mut Migration,
-    }
-    pub fn barrier_sender(&mut self);
-}
-
 /// `slots` moved from one sibling to another, or between this core and a sibling.
 pub fn slots_moved(core: &mut Core, from: NodeId, to: NodeId, slots: &[Slot]) {
-    let BarrierSender { env, mesh, migration } = core.barrier_sender();
+    let Core { env, mesh, migration, .. } = core;
     let (Some(from), Some(to)) = (mesh.core_of(from), mesh.core_of(to)) else { return };
     // If this core gave the slots away, no barrier is needed: its commands follow the table through the same queue.
     if !env.process().has_ingress() || from == env.index() {
@@ -70,7 +57,7 @@ pub fn slots_moved(core: &mut Core, from: NodeId, to: NodeId, slots: &[Slot]) {
 
 /// Forwards a barrier to the new owner `to`, or returns it to the core `origin` that waits for it.
 pub fn forward_barrier(core: &mut Core, origin: u16, id: u64, to: u16) {
-    let BarrierSender { env, mesh, .. } = core.barrier_sender();
+    let Core { env, mesh, .. } = core;
     if to != env.index() {
         mesh.send_in_order(to, || Message::MoveBarrier { origin, id, to });
     } else if origin != env.index() {
@@ -82,6 +69,6 @@ pub fn forward_barrier(core: &mut Core, origin: u16, id: u64, to: u16) {
 
 /// All earlier commands have arrived: resumes the held ones.
 pub fn barrier_returned(core: &mut Core, id: u64) {
-    core.barrier_sender().migration.barrier.end(id);
+    core.migration.barrier.end(id);
     core.resume_paused();
 }

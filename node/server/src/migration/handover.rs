@@ -11,25 +11,22 @@
 //! - For WATCH, all keys of the slot count as changed.
 
 use base::probe::{self, Mark};
-use base::{NodeId, Random, Slot};
+use base::{NodeId, Slot};
 use cluster::{Cluster, SlotSet};
 use commands::Error;
 use runtime::allocator;
 use store::{DbIndex, SlotTable};
 
 use crate::blocking::{self, Blocked};
+use crate::cluster_node::nodes_file::send_when_saved;
 use crate::core::Core;
 use crate::keyspace::{self, Data};
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
-use crate::migration::Migration;
 use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::Propagation;
-use crate::storage::LoadState;
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
 
@@ -62,34 +59,6 @@ impl Handover {
         let bytes = self.bytes;
         SizedMessage::with_size(Message::Handover(self), bytes)
     }
-}
-
-view! {
-    /// The side of a handover that gives the slots.
-    pub struct SlotGiver<'a> {
-        env: &'a Env,
-        random: &'a mut Random,
-        mesh: &'a mut Mesh,
-        cluster: &'a mut Cluster,
-        data: &'a mut Data,
-        propagation: &'a Propagation,
-        migration: &'a mut Migration,
-    }
-    pub fn slot_giver(&mut self);
-}
-
-view! {
-    /// The side of a handover that takes the slots.
-    pub struct SlotTaker<'a> {
-        env: &'a Env,
-        mesh: &'a mut Mesh,
-        cluster: &'a mut Cluster,
-        data: &'a mut Data,
-        propagation: &'a Propagation,
-        loading: &'a LoadState,
-        migration: &'a mut Migration,
-    }
-    pub fn slot_taker(&mut self);
 }
 
 /// Moves `slots` to the node `target`. A sibling gets the tables, unless this core has replicas or an append-only
@@ -137,17 +106,17 @@ pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> 
         return Err(IN_TRANSACTION);
     }
     let leaving: SlotSet = slots.iter().copied().collect();
-    core.slot_giver().check(slots, to)?;
+    check_handover(core, slots, to)?;
     // What the sibling writes to these keys must come later in the stream of the process.
     core.publish_journal();
-    let name = core.slot_giver().begin(&leaving, to);
+    let name = begin_handover(core, &leaving, to);
     let blocked = core.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
     let waits: Vec<_> = blocked
         .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(core, session)?)))
         .collect();
     let tables = keyspace::remove_slots(core, &leaving);
-    core.slot_giver().send(name, &leaving, tables, &waits, to);
-    let SlotGiver { env, mesh, cluster, .. } = core.slot_giver();
+    send_handover(core, name, &leaving, tables, &waits, to);
+    let Core { env, mesh, cluster, .. } = core;
     cluster.give_slots(slots, mesh.node_id(to), env.bus_now()).map_err(refusal)?;
     core.cluster_changed();
     Ok(())
@@ -157,70 +126,64 @@ fn refusal(error: cluster::CommandError) -> Error {
     Error::text(error.to_string())
 }
 
-impl SlotGiver<'_> {
-    /// Fails if the keys of `slots` or the state of the cluster rule out a handover to the sibling `to`.
-    fn check(&self, slots: &[Slot], to: u16) -> Result<(), Error> {
-        if slots
-            .iter()
-            .any(|slot| self.migration.holds_writes_in(*slot) || self.migration.is_exporting(*slot))
-        {
-            return Err(MANUAL_MIGRATION);
-        }
-        if is_recorded(self.propagation, self.cluster) {
-            return Err(RECORDED);
-        }
-        self.cluster.check_handover(slots, self.mesh.node_id(to)).map_err(refusal)
+/// Fails if the keys of `slots` or the state of the cluster rule out a handover to the sibling `to`.
+fn check_handover(core: &Core, slots: &[Slot], to: u16) -> Result<(), Error> {
+    if slots.iter().any(|slot| core.migration.holds_writes_in(*slot) || core.migration.is_exporting(*slot)) {
+        return Err(MANUAL_MIGRATION);
     }
+    if is_recorded(&core.propagation, &core.cluster) {
+        return Err(RECORDED);
+    }
+    core.cluster.check_handover(slots, core.mesh.node_id(to)).map_err(refusal)
+}
 
-    /// Adds the handover to the log, and returns its name.
-    fn begin(&mut self, slots: &SlotSet, to: u16) -> NodeId {
-        let name = random_name(self.random);
-        let job =
-            MigrationJob::new(name, Direction::Export, slots, self.cluster.my_id(), self.mesh.node_id(to));
-        self.migration.log.begin(self.env, job, "failover-granted");
-        name
-    }
+/// Adds the handover to the log, and returns its name.
+fn begin_handover(core: &mut Core, slots: &SlotSet, to: u16) -> NodeId {
+    let name = random_name(&mut core.random);
+    let job = MigrationJob::new(name, Direction::Export, slots, core.cluster.my_id(), core.mesh.node_id(to));
+    core.migration.log.begin(&core.env, job, "failover-granted");
+    name
+}
 
-    /// Sends the tables and the blocked clients that were removed from this core to the sibling `to`.
-    fn send(
-        &mut self,
-        name: NodeId,
-        slots: &SlotSet,
-        mut tables: Vec<(DbIndex, Slot, SlotTable)>,
-        waits: &[(SessionId, Blocked)],
-        to: u16,
-    ) {
-        let moved = memory_of_tables(&mut tables);
-        let epoch = self.cluster.current_epoch();
-        let (mut handover, allocated) = allocator::measure_allocation(|| {
-            let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
-            let slots = slots.iter().collect();
-            Box::new(Handover { name, epoch, slots, tables, blocked, returned: false, bytes: 0 })
-        });
-        handover.bytes = moved + allocated;
-        self.mesh.send(to, handover.into_message());
-        self.data.open_handover();
-    }
+/// Sends the tables and the blocked clients that were removed from this core to the sibling `to`.
+fn send_handover(
+    core: &mut Core,
+    name: NodeId,
+    slots: &SlotSet,
+    mut tables: Vec<(DbIndex, Slot, SlotTable)>,
+    waits: &[(SessionId, Blocked)],
+    to: u16,
+) {
+    let moved = memory_of_tables(&mut tables);
+    let epoch = core.cluster.current_epoch();
+    let (mut handover, allocated) = allocator::measure_allocation(|| {
+        let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
+        let slots = slots.iter().collect();
+        Box::new(Handover { name, epoch, slots, tables, blocked, returned: false, bytes: 0 })
+    });
+    handover.bytes = moved + allocated;
+    core.mesh.send(to, handover.into_message());
+    core.data.open_handover();
 }
 
 /// The sibling serves the slots, and its claim is on disk.
 pub fn handover_taken(core: &mut Core, name: NodeId) {
-    let SlotGiver { env, cluster, data, .. } = core.slot_giver();
+    let Core { env, cluster, data, .. } = core;
     data.close_handover();
     cluster.slots_were_taken(env.bus_now());
     core.cluster_changed();
-    let SlotGiver { env, migration, .. } = core.slot_giver();
+    let Core { env, migration, .. } = core;
     migration.log.end(env, name, "success", "");
 }
 
 /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
 /// replica, has replicas, has an append-only file or is loading.
 pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
-    let Some(handover) = core.slot_taker().accept_or_return(from, handover) else { return };
+    let Some(handover) = accept_or_return(core, from, handover) else { return };
     let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
     let slots: SlotSet = numbers.iter().copied().collect();
     keyspace::delete_slots(core, &slots);
-    core.slot_taker().put_tables(tables);
+    put_tables(&mut core.data, tables);
     for (session, wait) in blocked {
         probe::mark(Mark::BlockedClientMovesWithSlot);
         core.blocked.add(session, wait);
@@ -228,16 +191,16 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
         core.offload_moved_restore(session);
     }
     core.update_event_recording();
-    let SlotTaker { env, mesh, cluster, .. } = core.slot_taker();
+    let Core { env, mesh, cluster, .. } = core;
     let sibling = mesh.node_id(from);
     cluster.raise_current_epoch(epoch);
     cluster.take_slots(&numbers, sibling, env.bus_now());
     core.cluster_changed();
-    let SlotTaker { env, cluster, migration, .. } = core.slot_taker();
+    let Core { env, cluster, migration, .. } = core;
     if !returned {
         let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
         migration.log.begin(env, job, "success");
-        core.nodes_writer().send_when_saved(from, || Message::HandoverTaken(name));
+        send_when_saved(core, from, || Message::HandoverTaken(name));
         core.fetch_memory(from, numbers);
     } else if cluster.check_handover(&numbers, sibling).is_ok() {
         migration.log.end(
@@ -247,7 +210,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
             "Target node records its writes or is loading: the slots are copied instead",
         );
         if let Err(error) = copy_slots(core, slots, sibling) {
-            let SlotTaker { env, migration, .. } = core.slot_taker();
+            let Core { env, migration, .. } = core;
             migration.log.end(env, name, "failed", error.as_str());
         }
     } else {
@@ -255,32 +218,30 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     }
 }
 
-impl SlotTaker<'_> {
-    /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
-    fn accept_or_return(&mut self, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
-        let is_master = self.cluster.myself().is_master();
-        if handover.returned {
-            self.data.close_handover();
-            return Some(handover);
-        }
-        if is_master && !is_recorded(self.propagation, self.cluster) && !self.loading.is_loading() {
-            return Some(handover);
-        }
-        handover.returned = true;
-        self.mesh.send(from, handover.into_message());
-        None
+/// Sends the slots back if this core cannot take them. Its own slots it always takes back.
+fn accept_or_return(core: &mut Core, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
+    let is_master = core.cluster.myself().is_master();
+    if handover.returned {
+        core.data.close_handover();
+        return Some(handover);
     }
+    if is_master && !is_recorded(&core.propagation, &mut core.cluster) && !core.loading.is_loading() {
+        return Some(handover);
+    }
+    handover.returned = true;
+    core.mesh.send(from, handover.into_message());
+    None
+}
 
-    /// Adds the tables to the keys of this core, and counts them as changes that must be saved.
-    fn put_tables(&mut self, tables: Vec<(DbIndex, Slot, SlotTable)>) {
-        // That a slot is empty must be saved, too: the file of its old owner may have keys of it.
-        self.data.add_dirty(1);
-        for (db, slot, table) in tables {
-            self.data.add_dirty(table.len() as u64);
-            let selected = self.data.select(db);
-            self.data.keys_mut().put_slot(slot, table);
-            self.data.select(selected);
-        }
+/// Adds the tables to the keys of this core, and counts them as changes that must be saved.
+fn put_tables(data: &mut Data, tables: Vec<(DbIndex, Slot, SlotTable)>) {
+    // That a slot is empty must be saved, too: the file of its old owner may have keys of it.
+    data.add_dirty(1);
+    for (db, slot, table) in tables {
+        data.add_dirty(table.len() as u64);
+        let selected = data.select(db);
+        data.keys_mut().put_slot(slot, table);
+        data.select(selected);
     }
 }
 

@@ -138,30 +138,26 @@ impl Propagation {
     }
 }
 
-view! {
-    /// Adds commands to the batch.
-    pub struct BatchWriter<'a> {
-        env: &'a Env,
-        data: &'a mut Data,
-        propagation: &'a mut Propagation,
-    }
-    pub fn batch_writer(&mut self);
-}
-
-impl BatchWriter<'_> {
-    fn add(&mut self, words: &[&[u8]]) {
-        let (db, targets) = (self.data.keys().selected(), self.propagation.propagate_to);
-        self.propagation.add(db, words.iter().copied().map(Segment::Bytes), targets);
+impl Propagation {
+    fn add_words(&mut self, data: &mut Data, words: &[&[u8]]) {
+        let (db, targets) = (data.keys().selected(), self.propagate_to);
+        self.add(db, words.iter().copied().map(Segment::Bytes), targets);
     }
 
     /// Adds the data command `args` to the open batch, according to its effects. If it `is_move`, it brings a key from a
     /// sibling.
-    pub fn add_effects(&mut self, command: CommandRef, args: &Args<'_>, is_move: bool) {
-        let (env, db) = (self.env, self.data.keys().selected());
+    pub fn add_effects(
+        &mut self,
+        env: &Env,
+        data: &mut Data,
+        command: CommandRef,
+        args: &Args<'_>,
+        is_move: bool,
+    ) {
+        let db = data.keys().selected();
         let delete = delete_command(env.config().keyspace.lazyfree_lazy_expire);
-        let (effects, propagation) = (self.data.effects_mut(), &mut *self.propagation);
-        let (is_shared, targets, journal) =
-            (propagation.is_sharing(), propagation.propagate_to, &mut propagation.journal);
+        let effects = data.effects_mut();
+        let (is_shared, targets, journal) = (self.is_sharing(), self.propagate_to, &mut self.journal);
         let is_flush = effects.databases.is_some() && env.process().core_count() > 1;
         if is_flush && !is_shared && journal.is_on() && targets.replicas {
             probe::mark(Mark::FlushOfCoreBreaksHistory);
@@ -172,23 +168,21 @@ impl BatchWriter<'_> {
         journal.is_muted |= is_move || is_flush && (env.index() != 0 || !is_shared);
         // The expired keys that SCAN or RANDOMKEY found are unrelated, so they need no transaction.
         let is_unrelated = !effects.expired.is_empty() && command.keys.is_empty();
-        propagation.batch.note_unrelated(is_unrelated);
+        self.batch.note_unrelated(is_unrelated);
         for key in &effects.expired {
             let words = [delete, &key[..]];
-            propagation.add(db, words.into_iter().map(Segment::Bytes), PropagateTo::default());
+            self.add(db, words.into_iter().map(Segment::Bytes), PropagateTo::default());
         }
         match effects.propagate.take() {
             Some(commands) => {
-                commands
-                    .iter()
-                    .for_each(|words| propagation.add(db, words.iter().map(Segment::Blob), targets));
+                commands.iter().for_each(|words| self.add(db, words.iter().map(Segment::Blob), targets));
             }
             None if effects.dirty > 0 || effects.databases.is_some() => {
-                propagation.add(db, args.segments(), targets)
+                self.add(db, args.segments(), targets)
             }
             None => {}
         }
-        propagation.journal.is_muted = was_muted;
+        self.journal.is_muted = was_muted;
     }
 }
 
@@ -196,7 +190,7 @@ impl Core {
     /// Whether some records of this core wait for siblings before they enter the stream of the process.
     pub fn journal_lags(&mut self) -> bool {
         self.publish_journal();
-        let BatchWriter { env, propagation, .. } = self.batch_writer();
+        let Core { env, propagation, .. } = self;
         propagation.journal.lag(env.process().journals(), env.index(), false).is_some()
     }
 
@@ -235,9 +229,9 @@ impl Core {
 
     /// Adds a command to the open batch, or sends it at once if there is none.
     pub fn propagate(&mut self, words: &[&[u8]]) {
-        if self.batch_writer().data.is_recording() {
+        if self.data.is_recording() {
             self.begin_batch();
-            self.batch_writer().add(words);
+            self.propagation.add_words(&mut self.data, words);
             self.end_batch();
         }
     }
@@ -263,7 +257,7 @@ impl Core {
 
     /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
     pub fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
-        let keys = self.batch_writer().data.keys();
+        let keys = self.data.keys();
         if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
         {
             self.propagate_to_process(Some(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
@@ -273,7 +267,7 @@ impl Core {
     /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
     pub fn propagate_value(&mut self, key: &[u8]) {
         debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
-        let BatchWriter { data, propagation, .. } = self.batch_writer();
+        let Core { data, propagation, .. } = self;
         let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
         let (db, targets) = (data.keys().selected(), propagation.propagate_to);
         if !propagation.has_own_targets && propagation.journal.is_muted {

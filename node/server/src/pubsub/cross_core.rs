@@ -8,13 +8,14 @@
 
 use base::{Slot, key_slot};
 use bytes::Bytes;
-use cluster::Owner;
+use cluster::{Cluster, Owner};
 
 use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
 use crate::mesh::message::Message;
+use crate::pubsub::Kind;
+use crate::pubsub::deliver::{end_shard_channels, publish_here};
 use crate::pubsub::interests::{Audience, Published};
-use crate::pubsub::{Kind, Publisher};
 
 /// A message to another core.
 fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> Message {
@@ -29,9 +30,8 @@ fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> 
 /// PUBLISH and SPUBLISH: sends a message to subscribers here, on other cores and on other nodes. Returns the number of
 /// receivers here.
 pub(super) fn publish(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
-    let mut publisher = core.publisher();
-    let receivers = publisher.publish_here(kind, channel, message, Audience::All);
-    publisher.publish_to_siblings(kind, channel, message);
+    let receivers = publish_here(core, kind, channel, message, Audience::All);
+    publish_to_siblings(core, kind, channel, message);
     publish_to_peers(core, kind, channel, message);
     receivers
 }
@@ -40,9 +40,8 @@ pub(super) fn publish(core: &mut Core, kind: Kind, channel: &[u8], message: &Byt
 /// one core also sends it to other nodes: for a shard channel the core that owns the slot, for a normal channel the
 /// core that received the command.
 pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
-    let mut publisher = core.publisher();
-    let receivers = publisher.publish_here(kind, channel, message, Audience::All);
-    if kind == Kind::Shard && publisher.cluster.owner(key_slot(channel)) == Owner::Me {
+    let receivers = publish_here(core, kind, channel, message, Audience::All);
+    if kind == Kind::Shard && core.cluster.owner(key_slot(channel)) == Owner::Me {
         publish_to_peers(core, kind, channel, message);
     }
     receivers
@@ -50,74 +49,74 @@ pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message:
 
 /// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
 pub fn publish_to_peers(core: &mut Core, kind: Kind, channel: &[u8], message: &[u8]) {
-    core.publisher().publish_on_bus(kind, channel, message);
+    publish_on_bus(&mut core.cluster, kind, channel, message);
     core.apply_cluster_effects();
     core.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
 }
 
-impl Publisher<'_> {
-    /// Has the cluster state machine send a message to other nodes, with its next effects.
-    pub fn publish_on_bus(&mut self, kind: Kind, channel: &[u8], message: &[u8]) {
-        self.cluster.publish(channel, message, kind == Kind::Shard);
-    }
+/// Has the cluster state machine send a message to other nodes, with its next effects.
+pub fn publish_on_bus(cluster: &mut Cluster, kind: Kind, channel: &[u8], message: &[u8]) {
+    cluster.publish(channel, message, kind == Kind::Shard);
+}
 
-    /// Sends a message to the other cores that must get it.
-    pub fn publish_to_siblings(&mut self, kind: Kind, channel: &[u8], message: &Bytes) {
-        if self.mesh.cores() == 1 {
-            return;
-        }
-        for core in self.env.process().subscribers(channel).filter(|core| *core != self.env.index()) {
-            let Some(audience) = self.audience_at(core, kind) else { continue };
-            self.mesh.send(core, || published(kind, channel, message, audience));
-        }
+/// Sends a message to the other cores that must get it.
+pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) {
+    if core.mesh.cores() == 1 {
+        return;
     }
-
-    /// Sends a keyspace notification of this core to the ingress clients of other cores. Only they have subscribed to
-    /// the whole process.
-    pub(super) fn publish_to_ingress(&mut self, channel: &[u8], message: &Bytes) {
-        for core in self.mesh.siblings().filter(|core| self.interests.of(*core).events) {
-            self.mesh.send(core, || published(Kind::Channel, channel, message, Audience::Ingress));
-        }
+    for core_index in
+        core.env.process().subscribers(channel).filter(|core_index| *core_index != core.env.index())
+    {
+        let Some(audience) = audience_at(core, core_index, kind) else { continue };
+        core.mesh.send(core_index, || published(kind, channel, message, audience));
     }
+}
 
-    /// Which subscribers on another core receive this core's messages: all if it is in the same cluster (for shard
-    /// channels: in the same shard), otherwise only those at the ingress port.
-    fn audience_at(&self, core: u16, kind: Kind) -> Option<Audience> {
-        let node = self.cluster.find_node(self.mesh.node_id(core));
-        let all = node.is_some_and(|node| kind != Kind::Shard || node.shard_id == self.cluster.my_shard_id());
-        match all {
-            true => Some(Audience::All),
-            false => (self.env.process().has_ingress()).then_some(Audience::Ingress),
-        }
+/// Sends a keyspace notification of this core to the ingress clients of other cores. Only they have subscribed to
+/// the whole process.
+pub(super) fn publish_to_ingress(core: &mut Core, channel: &[u8], message: &Bytes) {
+    for core_index in core.mesh.siblings().filter(|core_index| core.interests.of(*core_index).events) {
+        core.mesh.send(core_index, || published(Kind::Channel, channel, message, Audience::Ingress));
     }
+}
 
-    /// Another core sent a message for this core's subscribers.
-    pub fn on_published(&mut self, published: Published) {
-        let Published { kind, channel, message, audience } = published;
-        self.publish_here(kind, &channel, &message.into(), audience);
+/// Which subscribers on another core receive this core's messages: all if it is in the same cluster (for shard
+/// channels: in the same shard), otherwise only those at the ingress port.
+fn audience_at(core: &Core, core_index: u16, kind: Kind) -> Option<Audience> {
+    let node = core.cluster.find_node(core.mesh.node_id(core_index));
+    let all = node.is_some_and(|node| kind != Kind::Shard || node.shard_id == core.cluster.my_shard_id());
+    match all {
+        true => Some(Audience::All),
+        false => (core.env.process().has_ingress()).then_some(Audience::Ingress),
     }
+}
 
-    /// This core may belong to another shard now. Ends subscriptions to shard channels whose slots its shard does not
-    /// own.
-    pub fn shard_changed(&mut self) {
-        let slots = self.pubsub.shard_slots();
-        let foreign: Vec<Slot> = slots.filter(|slot| !self.cluster.is_mine_or_my_masters(*slot)).collect();
-        self.slots_released(&foreign);
-    }
+/// Another core sent a message for this core's subscribers.
+pub fn on_published(core: &mut Core, published: Published) {
+    let Published { kind, channel, message, audience } = published;
+    publish_here(core, kind, &channel, &message.into(), audience);
+}
 
-    /// Ends the subscriptions to the shard channels of slots that have left this core's shard. Those of ingress clients
-    /// end on all cores, unless another core of the process owns the slot now.
-    pub fn slots_released(&mut self, slots: &[Slot]) {
-        self.end_shard_channels(slots, false);
-        let ours = |slot: &Slot| match self.cluster.owner(*slot) {
-            Owner::Me => true,
-            Owner::Node(node) => core_of_node(self.cluster, node).is_some(),
-            Owner::None => false,
-        };
-        let gone: Vec<Slot> = slots.iter().copied().filter(|slot| !ours(slot)).collect();
-        if !gone.is_empty() && self.env.process().has_ingress() {
-            self.mesh.send_to_all(|| Message::SlotsGone(gone.clone()));
-            self.end_shard_channels(&gone, true);
-        }
+/// This core may belong to another shard now. Ends subscriptions to shard channels whose slots its shard does not
+/// own.
+pub fn shard_changed(core: &mut Core) {
+    let slots = core.pubsub.shard_slots();
+    let foreign: Vec<Slot> = slots.filter(|slot| !core.cluster.is_mine_or_my_masters(*slot)).collect();
+    slots_released(core, &foreign);
+}
+
+/// Ends the subscriptions to the shard channels of slots that have left this core's shard. Those of ingress clients
+/// end on all cores, unless another core of the process owns the slot now.
+pub fn slots_released(core: &mut Core, slots: &[Slot]) {
+    end_shard_channels(core, slots, false);
+    let ours = |slot: &Slot| match core.cluster.owner(*slot) {
+        Owner::Me => true,
+        Owner::Node(node) => core_of_node(&core.cluster, node).is_some(),
+        Owner::None => false,
+    };
+    let gone: Vec<Slot> = slots.iter().copied().filter(|slot| !ours(slot)).collect();
+    if !gone.is_empty() && core.env.process().has_ingress() {
+        core.mesh.send_to_all(|| Message::SlotsGone(gone.clone()));
+        end_shard_channels(core, &gone, true);
     }
 }

@@ -62,7 +62,8 @@ fn acknowledge(core: &mut Core, call: &mut Call<'_>, kind: Kind, word: &[u8], na
         return confirm(call.client.reply_mut(), word, name, count);
     }
     let session = call.client.session();
-    core.pusher().push_to_client(session, |reply| confirm(reply, word, name, count));
+    core.clients
+        .push_to_client(&core.env, &mut core.telemetry, session, |reply| confirm(reply, word, name, count));
 }
 
 /// PUBLISH channel message, SPUBLISH shardchannel message

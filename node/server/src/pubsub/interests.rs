@@ -3,10 +3,9 @@
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
+use crate::pubsub::Kind;
 use crate::pubsub::monitor::Monitors;
-use crate::pubsub::{Kind, PubSub};
 
 /// Which subscribers of a core receive a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,33 +60,22 @@ impl SiblingInterests {
     }
 }
 
-view! {
-    /// Keeps the cores informed of one another's interests.
-    pub struct Announcer<'a> {
-        mesh: &'a mut Mesh,
-        pubsub: &'a PubSub,
-        interests: &'a mut SiblingInterests,
-        monitors: &'a mut Monitors,
+impl Monitors {
+    /// Updates whether MONITOR lines must be made.
+    fn update_monitors(&mut self, interests: &mut SiblingInterests) {
+        self.update(interests.any(|wants| wants.commands || wants.all_commands));
     }
-    pub fn announcer(&mut self);
 }
 
-impl Announcer<'_> {
-    /// Updates whether MONITOR lines must be made.
-    fn update_monitors(&mut self) {
-        self.monitors.update(self.interests.any(|wants| wants.commands || wants.all_commands));
-    }
-
-    /// Tells the siblings what this core wants to receive, if that has changed.
-    fn announce(&mut self) {
-        let wants = Interests {
-            events: self.pubsub.has_ingress_listeners(),
-            commands: self.monitors.any(false),
-            all_commands: self.monitors.any(true),
-        };
-        if std::mem::replace(&mut self.interests.announced, wants) != wants {
-            self.mesh.send_to_all(|| Message::Interests(wants));
-        }
+/// Tells the siblings what this core wants to receive, if that has changed.
+fn announce_interests(core: &mut Core) {
+    let wants = Interests {
+        events: core.pubsub.has_ingress_listeners(),
+        commands: core.monitors.any(false),
+        all_commands: core.monitors.any(true),
+    };
+    if std::mem::replace(&mut core.interests.announced, wants) != wants {
+        core.mesh.send_to_all(|| Message::Interests(wants));
     }
 }
 
@@ -95,16 +83,15 @@ impl Announcer<'_> {
 /// have changed.
 pub(super) fn update_interests(core: &mut Core) {
     core.update_event_recording();
-    let mut announcer = core.announcer();
-    announcer.update_monitors();
-    announcer.announce();
+    core.monitors.update_monitors(&mut core.interests);
+    announce_interests(core);
 }
 
 /// Another core wants to receive something else now.
 pub fn on_interests(core: &mut Core, core_index: u16, wants: Interests) {
-    core.announcer().interests.of_siblings[usize::from(core_index)] = wants;
+    core.interests.of_siblings[usize::from(core_index)] = wants;
     core.update_event_recording();
-    core.announcer().update_monitors();
+    core.monitors.update_monitors(&mut core.interests);
 }
 
 /// Ends all subscriptions of a client without notifying it.

@@ -23,34 +23,10 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
-use cluster::Cluster;
-pub use cross_core::publish_to_peers;
-use interests::SiblingInterests;
+pub use self::deliver::{end_shard_channels, publish_here};
+pub use self::notify::notify;
+pub use cross_core::{
+    on_published, publish_on_bus, publish_to_peers, publish_to_siblings, shard_changed, slots_released,
+};
 pub use interests::{forget_subscriptions, on_interests};
 pub use subscriptions::{Kind, PubSub};
-
-use crate::client::Clients;
-use crate::client::push::Pusher;
-use crate::mesh::Mesh;
-use crate::process::env::Env;
-use crate::telemetry::Telemetry;
-
-view! {
-    /// Sends messages to subscribers.
-    pub struct Publisher<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        cluster: &'a mut Cluster,
-        pubsub: &'a mut PubSub,
-        interests: &'a SiblingInterests,
-    }
-    pub fn publisher(&mut self);
-}
-
-impl Publisher<'_> {
-    fn pusher(&mut self) -> Pusher<'_> {
-        Pusher::new(self.env, self.telemetry, self.clients)
-    }
-}

@@ -14,34 +14,36 @@ use config::notify::{KEYEVENT, KEYSPACE};
 use resp::IntegerText;
 use store::DbIndex;
 
+use crate::core::Core;
 use crate::process::env::Env;
+use crate::pubsub::cross_core::publish_to_ingress;
+use crate::pubsub::deliver::publish_here;
 use crate::pubsub::interests::{Audience, SiblingInterests};
-use crate::pubsub::{Kind, PubSub, Publisher};
+use crate::pubsub::{Kind, PubSub};
 
-impl Publisher<'_> {
-    /// Publishes that `event` happened to `key`, if the configuration asks for it.
-    pub fn notify(&mut self, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
-        let asked = self.env.config().keyspace.notify_keyspace_events;
-        if asked & bit(class) == 0 {
-            return;
-        }
-        let db = IntegerText::new(i64::from(db));
-        if asked & KEYSPACE != 0 {
-            self.publish_event(
-                &[b"__keyspace@", db.as_bytes(), b"__:", key],
-                &Bytes::from_static(event.as_bytes()),
-            );
-        }
-        if asked & KEYEVENT != 0 {
-            self.publish_event(&[b"__keyevent@", db.as_bytes(), b"__:", event.as_bytes()], key);
-        }
+/// Publishes that `event` happened to `key`, if the configuration asks for it.
+pub fn notify(core: &mut Core, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
+    let asked = core.env.config().keyspace.notify_keyspace_events;
+    if asked & bit(class) == 0 {
+        return;
     }
+    let db = IntegerText::new(i64::from(db));
+    if asked & KEYSPACE != 0 {
+        publish_event(
+            core,
+            &[b"__keyspace@", db.as_bytes(), b"__:", key],
+            &Bytes::from_static(event.as_bytes()),
+        );
+    }
+    if asked & KEYEVENT != 0 {
+        publish_event(core, &[b"__keyevent@", db.as_bytes(), b"__:", event.as_bytes()], key);
+    }
+}
 
-    fn publish_event(&mut self, channel: &[&[u8]], message: &Bytes) {
-        let channel = channel.concat();
-        self.publish_here(Kind::Channel, &channel, message, Audience::All);
-        self.publish_to_ingress(&channel, message);
-    }
+fn publish_event(core: &mut Core, channel: &[&[u8]], message: &Bytes) {
+    let channel = channel.concat();
+    publish_here(core, Kind::Channel, &channel, message, Audience::All);
+    publish_to_ingress(core, &channel, message);
 }
 
 impl PubSub {

@@ -4,6 +4,7 @@ use base::key_slot;
 
 use crate::core::Core;
 use crate::process::listeners::ListenerKind;
+use crate::pubsub::cross_core::slots_released;
 
 #[test]
 fn a_message_arrives_once_for_each_matching_subscription() {
@@ -22,7 +23,7 @@ fn a_shard_channel_ends_with_its_slot_unless_the_ingress_still_serves_it() {
     let (direct, ingress) = (core.connect(), core.connect_to(ListenerKind::Ingress));
     core.request(direct, "SSUBSCRIBE a");
     core.request(ingress, "SSUBSCRIBE a");
-    core.publisher().slots_released(&[key_slot(b"a")]);
+    slots_released(&mut core, &[key_slot(b"a")]);
     assert_eq!(core.output(direct), "*3 $12 sunsubscribe $1 a :0");
     assert_eq!(core.request(direct, "GET a"), "$-1");
     assert_eq!(core.output(ingress), "");

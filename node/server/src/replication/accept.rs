@@ -2,14 +2,13 @@
 
 use base::NodeId;
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::{CommandResult, Error, error};
 use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, warning};
 
 use crate::client::connection::Client;
-use crate::mesh::Mesh;
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
@@ -41,27 +40,22 @@ const NOT_WHOLE: Error = Error::new(
      the port of each core",
 );
 
-view! {
-    /// Answers the handshake and the acknowledgements of replicas.
-    pub struct SyncAcceptor<'a> {
-        env: &'a Env,
-        mesh: &'a mut Mesh,
-        cluster: &'a Cluster,
-        replication: &'a mut Replication,
-    }
-    pub fn sync_acceptor(&mut self);
-}
-
-impl SyncAcceptor<'_> {
+impl Replication {
     /// REPLCONF option value
-    pub(super) fn configure(&mut self, client: &Client, option: &[u8], value: &[u8]) -> CommandResult {
-        let (core, now_ms) = (self.env.index(), self.env.now_ms());
+    pub(super) fn configure_replica(
+        &mut self,
+        env: &Env,
+        client: &Client,
+        option: &[u8],
+        value: &[u8],
+    ) -> CommandResult {
+        let (core, now_ms) = (env.index(), env.now_ms());
         if !client.is_replica() {
-            let replica = self.replication.stream.replicas.entry_of(client, now_ms);
-            replica.is_own_process |= option == b"capa" && value == self.env.process().run_id().as_bytes();
+            let replica = self.stream.replicas.entry_of(client, now_ms);
+            replica.is_own_process |= option == b"capa" && value == env.process().run_id().as_bytes();
             return configure(replica, option, value);
         }
-        self.replication.change(self.replication.scope_of(client.index()), |stream| {
+        self.change(self.scope_of(client.index()), |stream| {
             stream
                 .replicas
                 .get(core, client.index())
@@ -69,111 +63,113 @@ impl SyncAcceptor<'_> {
         })
     }
 
-    /// SYNC, or PSYNC with the replication ID and the offset that the client `resumes` from.
-    pub(super) fn accept(&mut self, client: &mut Client, resumes: Option<(&[u8], &[u8])>) -> CommandResult {
-        let now_ms = self.env.now_ms();
-        let mut replica = self.replication.stream.replicas.entry_of(client, now_ms).clone();
-        let scope = self.choose_stream(client, &replica)?;
-        if client.unsent() > 0 {
-            return Err(PENDING_OUTPUT);
-        }
-        if replica.filter != Filter::default() && !replica.supports_eof_marker {
-            return Err(FILTER_NEEDS_EOF);
-        }
-        notice!("Replica {} asks for synchronization", replica.name());
-        let resumes = resumes.map(|(id, wanted)| Some((id, parse_integer(wanted)?)));
-        if resumes == Some(None) {
-            warning!("Replica {} asks for synchronization but with a wrong offset", client.peer());
-            return Err(error::NOT_INTEGER);
-        }
-        self.replication.stream.replicas.take(replica.core, replica.index);
-        (replica.stage, replica.acknowledges) = (ReplicaState::Waiting(now_ms), resumes.is_some());
-        replica.note_seen(now_ms);
-        let can_wait = replica.supports_eof_marker && !replica.snapshot_only;
-        client.become_replica();
-        let limit = replica_output_limit(self.env.config()).hard_bytes;
-        if !self
-            .replication
-            .change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
-        {
-            self.prepare_full_sync(scope, client, can_wait);
-        }
-        Ok(())
-    }
-
-    /// The stream for `client`, if that takes replicas now.
-    fn choose_stream(&self, client: &Client, replica: &Replica) -> Result<Scope, Error> {
-        if replica.is_own_process {
-            return Err(OWN_PROCESS);
-        }
-        // Each core has all functions, but only its own keys.
-        let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
-        if wants_all && is_whole(self.cluster) {
-            let refusal = self.replication.process.with(|shared| match &shared.source {
-                _ if shared.failover.is_some() => Some(FAILING_OVER),
-                Some(source) if !source.master.link.is_up() => Some(NO_MASTER_LINK),
-                _ => None,
-            });
-            return refusal
-                .or(self.cluster.may_be_stale().then_some(MAY_BE_STALE))
-                .map_or(Ok(Scope::Process), Err);
-        }
-        // The cores of a process that follows a master are masters themselves, but their keys are only as good as its link.
-        let is_cut_off =
-            || self.replication.process.with(|shared| shared.master()).is_some_and(|it| !it.link.is_up());
-        match &self.replication.upstream {
-            _ if wants_all && self.mesh.cores() > 1 => Err(NOT_WHOLE),
-            Some(upstream) if !upstream.is_up() => Err(NO_MASTER_LINK),
-            _ if replica.snapshot_only && is_cut_off() => Err(NO_MASTER_LINK),
-            _ if self.cluster.may_be_stale() => Err(MAY_BE_STALE),
-            _ => Ok(Scope::Core),
-        }
-    }
-
-    fn prepare_full_sync(&mut self, scope: Scope, client: &Client, can_wait: bool) {
-        let config = &self.env.config().replication;
+    fn prepare_full_sync(&mut self, env: &Env, scope: Scope, client: &Client, can_wait: bool) {
+        let config = &env.config().replication;
         // That of the process begins with the snapshot, when all cores are held.
         if scope == Scope::Core {
-            self.replication.stream.ensure_backlog();
+            self.stream.ensure_backlog();
         }
         if config.repl_disable_tcp_nodelay {
             client.set_nodelay(false);
         }
-        if self.replication.is_sending_snapshot() {
+        if self.is_sending_snapshot() {
             notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
         } else if config.repl_diskless_sync && can_wait && config.repl_diskless_sync_delay > 0 {
             notice!("Delay next BGSAVE for diskless SYNC");
         } else {
-            self.replication.full_sync.request_now();
+            self.full_sync.request_now();
         }
     }
+}
 
-    /// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
-    pub(super) fn acknowledge(
-        &mut self,
-        client: &Client,
-        acked: u64,
-        synced: Option<u64>,
-        is_synchronous: bool,
-    ) {
-        let (core, index, now_ms) = (self.env.index(), client.index(), self.env.now_ms());
-        let scope = self.replication.scope_of(index);
-        let has_loaded = self.replication.change(scope, |stream| {
-            let replica = stream.replicas.get(core, index)?;
-            replica.is_synchronous = is_synchronous;
-            replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
+/// SYNC, or PSYNC with the replication ID and the offset that the client `resumes` from.
+pub(super) fn accept_replica(
+    core: &mut Core,
+    client: &mut Client,
+    resumes: Option<(&[u8], &[u8])>,
+) -> CommandResult {
+    let now_ms = core.env.now_ms();
+    let mut replica = core.replication.stream.replicas.entry_of(client, now_ms).clone();
+    let scope = choose_stream(core, client, &replica)?;
+    if client.unsent() > 0 {
+        return Err(PENDING_OUTPUT);
+    }
+    if replica.filter != Filter::default() && !replica.supports_eof_marker {
+        return Err(FILTER_NEEDS_EOF);
+    }
+    notice!("Replica {} asks for synchronization", replica.name());
+    let resumes = resumes.map(|(id, wanted)| Some((id, parse_integer(wanted)?)));
+    if resumes == Some(None) {
+        warning!("Replica {} asks for synchronization but with a wrong offset", client.peer());
+        return Err(error::NOT_INTEGER);
+    }
+    core.replication.stream.replicas.take(replica.core, replica.index);
+    (replica.stage, replica.acknowledges) = (ReplicaState::Waiting(now_ms), resumes.is_some());
+    replica.note_seen(now_ms);
+    let can_wait = replica.supports_eof_marker && !replica.snapshot_only;
+    client.become_replica();
+    let limit = replica_output_limit(core.env.config()).hard_bytes;
+    if !core.replication.change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
+    {
+        core.replication.prepare_full_sync(&core.env, scope, client, can_wait);
+    }
+    Ok(())
+}
+
+/// The stream for `client`, if that takes replicas now.
+fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scope, Error> {
+    if replica.is_own_process {
+        return Err(OWN_PROCESS);
+    }
+    // Each core has all functions, but only its own keys.
+    let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
+    if wants_all && is_whole(&core.cluster) {
+        let refusal = core.replication.process.with(|shared| match &shared.source {
+            _ if shared.failover.is_some() => Some(FAILING_OVER),
+            Some(source) if !source.master.link.is_up() => Some(NO_MASTER_LINK),
+            _ => None,
         });
-        if let Some(name) = has_loaded {
-            notice!("Synchronization with replica {name} succeeded");
-            self.replication.count_good_replicas(self.env);
-        }
-        if scope == Scope::Process {
-            self.replication.process.with(|shared| {
-                shared
-                    .take_waiting_cores()
-                    .for_each(|core| self.mesh.send(core, || Message::ProcessStreamChanged))
-            });
-        }
+        return refusal
+            .or(core.cluster.may_be_stale().then_some(MAY_BE_STALE))
+            .map_or(Ok(Scope::Process), Err);
+    }
+    // The cores of a process that follows a master are masters themselves, but their keys are only as good as its link.
+    let is_cut_off =
+        || core.replication.process.with(|shared| shared.master()).is_some_and(|it| !it.link.is_up());
+    match &core.replication.upstream {
+        _ if wants_all && core.mesh.cores() > 1 => Err(NOT_WHOLE),
+        Some(upstream) if !upstream.is_up() => Err(NO_MASTER_LINK),
+        _ if replica.snapshot_only && is_cut_off() => Err(NO_MASTER_LINK),
+        _ if core.cluster.may_be_stale() => Err(MAY_BE_STALE),
+        _ => Ok(Scope::Core),
+    }
+}
+
+/// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
+pub(super) fn take_acknowledgement(
+    core: &mut Core,
+    client: &Client,
+    acked: u64,
+    synced: Option<u64>,
+    is_synchronous: bool,
+) {
+    let (core_index, index, now_ms) = (core.env.index(), client.index(), core.env.now_ms());
+    let scope = core.replication.scope_of(index);
+    let has_loaded = core.replication.change(scope, |stream| {
+        let replica = stream.replicas.get(core_index, index)?;
+        replica.is_synchronous = is_synchronous;
+        replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
+    });
+    if let Some(name) = has_loaded {
+        notice!("Synchronization with replica {name} succeeded");
+        core.replication.count_good_replicas(&core.env);
+    }
+    if scope == Scope::Process {
+        core.replication.process.with(|shared| {
+            shared
+                .take_waiting_cores()
+                .for_each(|core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged))
+        });
     }
 }
 

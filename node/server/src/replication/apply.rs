@@ -10,7 +10,6 @@
 use std::mem;
 
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::table::{CommandRef, Run, ServerCommand, WRITE};
 use commands::{Args, ExpiredKeys};
 use config::PropagationError;
@@ -18,7 +17,6 @@ use resp::{Limits, Reply};
 use runtime::log::warning;
 use smallvec::SmallVec;
 
-use crate::client::Clients;
 use crate::client::connection::{Client, Closing};
 use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
@@ -26,6 +24,7 @@ use crate::client::transaction::Queued;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
+use crate::prefetch;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
@@ -33,9 +32,7 @@ use crate::replication::Replication;
 use crate::replication::moves::apply_move_note;
 use crate::replication::replicas::SYNCHRONOUS;
 use crate::replication::upstream::Link;
-use crate::scheduler::Scheduler;
-use crate::storage::{Aof, Saves};
-use crate::telemetry::Telemetry;
+use crate::storage::Aof;
 
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
@@ -82,46 +79,30 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
         || SIGNS.iter().any(|sign| error.as_str().starts_with(sign))
 }
 
-view! {
-    /// The parts that take note of the master's stream, around the commands in it.
-    pub struct StreamReader<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-        cluster: &'a mut Cluster,
-        saves: &'a Saves,
-        aof: &'a mut Aof,
-        replication: &'a mut Replication,
-    }
-    pub fn stream_reader(&mut self);
-}
-
 /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its keys
 /// nor its code may change under it.
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
-    let reader = core.stream_reader();
-    client.count_input(data.len(), reader.env.now_ms());
-    reader.telemetry.count_replication_input(data.len());
-    let now = reader.env.bus_now();
-    if let Some(upstream) = &mut reader.replication.upstream {
+    client.count_input(data.len(), core.env.now_ms());
+    core.telemetry.count_replication_input(data.len());
+    let now = core.env.bus_now();
+    if let Some(upstream) = &mut core.replication.upstream {
         upstream.source.master.heard_ms = now;
     }
-    let mut inbound = mem::take(&mut reader.replication.inbound);
+    let mut inbound = mem::take(&mut core.replication.inbound);
     let mut input = mem::take(&mut inbound.input);
     input.append(data);
     run_stream(core, client, &mut inbound, &mut input);
     if !input.is_empty() {
         inbound.input = input;
     }
-    core.stream_reader().end_read(client, inbound);
+    end_read(core, client, inbound);
     core.serve_blocked();
-    core.stream_reader().report_progress(now);
+    report_progress(core, now);
 }
 
 /// Applies what the master sent while a script was suspended, or while `nodes.conf` was being saved.
 pub fn apply_kept_stream(core: &mut Core) {
-    let StreamReader { clients, replication, .. } = core.stream_reader();
+    let Core { clients, replication, .. } = core;
     if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link())
         && !replication.inbound.input.is_empty()
         && let Some(mut client) = clients.take(session)
@@ -130,7 +111,7 @@ pub fn apply_kept_stream(core: &mut Core) {
         let closing = client.reopen();
         receive_stream(core, &mut client, &[]);
         client.close(closing);
-        let clients = core.stream_reader().clients;
+        let clients = &mut core.clients;
         clients.put(client);
         clients.queue_flush(session.index);
     }
@@ -138,9 +119,9 @@ pub fn apply_kept_stream(core: &mut Core) {
 
 /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.
 pub fn finish_kept_stream(core: &mut Core) {
-    core.stream_reader().replication.inbound.is_ending = true;
+    core.replication.inbound.is_ending = true;
     apply_kept_stream(core);
-    while !core.stream_reader().replication.inbound.input.is_empty() && core.scripting.abort() {
+    while !core.replication.inbound.input.is_empty() && core.scripting.abort() {
         warning!(
             "The link with the primary is closing. Killing the running script to apply the last writes."
         );
@@ -155,31 +136,33 @@ fn run_stream(core: &mut Core, client: &mut Client, inbound: &mut Inbound, input
     while client.is_open() && !core.scripting.is_suspended() {
         // The AOF must not get ahead of what `nodes.conf` says about the slots, or a restart could take an emptied one.
         if !core.node.has_saved(client.awaited_save())
-            && core.stream_reader().cluster.config().syncs_set_slot
+            && core.cluster.config().syncs_set_slot
             && !inbound.is_ending
         {
             return;
         }
         if prefetched == 0 {
-            prefetched = core.prefetcher().prefetch_stream(input.unparsed().unwrap_or_default(), &LIMITS);
+            prefetched = prefetch::prefetch_stream(
+                &core.cluster,
+                &core.data,
+                input.unparsed().unwrap_or_default(),
+                &LIMITS,
+            );
         }
         prefetched -= 1;
         match input.next(&LIMITS) {
             Ok(Next::Request) => {
                 let (bytes, parser) = input.request();
                 let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
-                core.stream_reader()
-                    .telemetry
-                    .begin_request(inbound.queued_bytes.len() + input.request_len());
+                core.telemetry.begin_request(inbound.queued_bytes.len() + input.request_len());
                 apply_command(core, client, inbound, &Args::from_parser(&words, parser));
-                let reader = core.stream_reader();
-                if reader.replication.is_stopped() {
+                if core.replication.is_stopped() {
                     // The offset stays before this command, so WAIT on the master does not count this replica.
                     return client.shut();
                 }
-                reader.replication.leave_old_master(client);
+                core.replication.leave_old_master(client);
                 if inbound.queue.is_none() {
-                    reader.telemetry.finish_request(0);
+                    core.telemetry.finish_request(0);
                 }
             }
             // An empty line is a keep-alive. It counts as part of the stream.
@@ -190,7 +173,7 @@ fn run_stream(core: &mut Core, client: &mut Client, inbound: &mut Inbound, input
                 return client.shut();
             }
         }
-        core.stream_reader().replication.relay(inbound, input);
+        core.replication.relay(inbound, input);
         input.advance();
     }
     if client.is_open() {
@@ -202,7 +185,7 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
     let command = match CommandRef::resolve_trusted(args) {
         Ok(command) => command,
         Err(_) if is_empty_hdel(args) => return,
-        Err(error) => return core.stream_reader().fail_command(args, &error, true),
+        Err(error) => return fail_command(core, args, &error, true),
     };
     match (command.run, &mut inbound.queue) {
         (Run::Server(ServerCommand::Multi), _) => inbound.queue = Some(Vec::new()),
@@ -219,7 +202,7 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
         (Run::Server(ServerCommand::Replconf), None) => {
             inbound.ack_asked |= args.is(1, "getack");
-            let StreamReader { env, cluster, aof, .. } = core.stream_reader();
+            let Core { env, cluster, aof, .. } = core;
             if apply_move_note(cluster, args, env.bus_now()) {
                 // This replica may soon have the only copy of the keys.
                 aof.hurry();
@@ -241,79 +224,77 @@ fn apply_one(core: &mut Core, client: &mut Client, command: CommandRef, args: &A
         KeySlots::In(slot) => Some(slot),
     };
     if command.has(WRITE) {
-        core.stream_reader().check_disk();
+        check_disk(core);
     }
     client.set_last_command(Some(command));
     client.count_commands(1);
     let mark = client.reply_mut().mark();
-    client.select(core.stream_reader().replication.stream.db);
+    client.select(core.replication.stream.db);
     let context = ExecContext { may_block: false, ..core.exec_context(client) };
     core.data.set_expired_keys(ExpiredKeys::Keep);
     let outcome = core.call_once(client, command, args, slot, context);
     core.data.set_expired_keys(ExpiredKeys::Hide);
-    core.stream_reader().replication.stream.db = client.db();
+    core.replication.stream.db = client.db();
     client.reply_mut().truncate(mark);
     if let Err(error) = outcome {
-        core.stream_reader().fail_command(args, &error, is_not_understood(command, &error));
+        fail_command(core, args, &error, is_not_understood(command, &error));
     }
 }
 
-impl StreamReader<'_> {
-    /// Keeps what could not be applied yet, and acknowledges the rest if the master waits for that.
-    fn end_read(&mut self, client: &mut Client, mut inbound: Inbound) {
-        let ack_asked = mem::take(&mut inbound.ack_asked);
-        if client.is_open() {
-            self.replication.inbound = inbound;
-        }
-        if ack_asked || client.closing() == Closing::AfterReply {
-            self.replication.send_ack(self.env, self.aof, client);
+/// Keeps what could not be applied yet, and acknowledges the rest if the master waits for that.
+fn end_read(core: &mut Core, client: &mut Client, mut inbound: Inbound) {
+    let ack_asked = mem::take(&mut inbound.ack_asked);
+    if client.is_open() {
+        core.replication.inbound = inbound;
+    }
+    if ack_asked || client.closing() == Closing::AfterReply {
+        core.replication.send_ack(&core.env, &mut core.aof, client);
+    }
+}
+
+/// Reports the offset during a manual failover: the master's clients wait until this replica has caught up.
+fn report_progress(core: &mut Core, now: u64) {
+    if core.cluster.is_failing_over() {
+        core.cluster.stream_processed(core.replication.facts(), now);
+        if core.cluster.has_effects() {
+            core.scheduler.keep_awake();
         }
     }
+}
 
-    /// Reports the offset during a manual failover: the master's clients wait until this replica has caught up.
-    fn report_progress(&mut self, now: u64) {
-        if self.cluster.is_failing_over() {
-            self.cluster.stream_processed(self.replication.facts(), now);
-            if self.cluster.has_effects() {
-                self.scheduler.keep_awake();
-            }
-        }
+/// Logs a command that ran on the master and fails here: the data of the two may now differ. Ends the process
+/// unless `propagation-error-behavior` is `ignore`. Replication stops if the command, or its form, `is_unknown`.
+fn fail_command(core: &mut Core, args: &Args<'_>, error: &commands::Error, is_unknown: bool) {
+    let command = String::from_utf8_lossy(args[0]);
+    warning!(
+        "== CRITICAL == This replica is sending an error to its primary: '{error}' after processing the command \
+         '{command}'"
+    );
+    if core.env.config().replication.propagation_error_behavior != PropagationError::Ignore {
+        fatal(&format!(
+            "This replica panicked sending an error to its primary after processing the command '{command}'"
+        ));
     }
-
-    /// Logs a command that ran on the master and fails here: the data of the two may now differ. Ends the process
-    /// unless `propagation-error-behavior` is `ignore`. Replication stops if the command, or its form, `is_unknown`.
-    fn fail_command(&mut self, args: &Args<'_>, error: &commands::Error, is_unknown: bool) {
-        let command = String::from_utf8_lossy(args[0]);
-        warning!(
-            "== CRITICAL == This replica is sending an error to its primary: '{error}' after processing the command \
-             '{command}'"
-        );
-        if self.env.config().replication.propagation_error_behavior != PropagationError::Ignore {
-            fatal(&format!(
-                "This replica panicked sending an error to its primary after processing the command '{command}'"
-            ));
-        }
-        // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and can fail when a role has
-        // changed since the master checked it.
-        let is_set_slot = args.len() > 1 && args.is(0, "cluster") && args.is(1, "setslot");
-        if is_unknown || self.env.config().ringmaster.synchronous_replication && !is_set_slot {
-            self.replication.stop(self.clients, args[0]);
-            self.cluster.set_replication(self.replication.facts());
-        }
+    // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and can fail when a role has
+    // changed since the master checked it.
+    let is_set_slot = args.len() > 1 && args.is(0, "cluster") && args.is(1, "setslot");
+    if is_unknown || core.env.config().ringmaster.synchronous_replication && !is_set_slot {
+        core.replication.stop(&mut core.clients, args[0]);
+        core.cluster.set_replication(core.replication.facts());
     }
+}
 
-    /// Ends the process if it cannot write to disk, unless configured otherwise: a replica must not acknowledge data
-    /// that it does not store.
-    fn check_disk(&mut self) {
-        if !self.aof.has_error() && !self.saves.blocks_writes(self.env.config()) {
-            return;
-        }
-        if !self.env.config().replication.replica_ignore_disk_write_errors {
-            fatal("Replica was unable to write command to disk.");
-        }
-        if self.replication.is_disk_warning_due(self.env.now_ms()) {
-            warning!("Replica is applying a command even though it is unable to write to disk.");
-        }
+/// Ends the process if it cannot write to disk, unless configured otherwise: a replica must not acknowledge data
+/// that it does not store.
+fn check_disk(core: &mut Core) {
+    if !core.aof.has_error() && !core.saves.blocks_writes(core.env.config()) {
+        return;
+    }
+    if !core.env.config().replication.replica_ignore_disk_write_errors {
+        fatal("Replica was unable to write command to disk.");
+    }
+    if core.replication.is_disk_warning_due(core.env.now_ms()) {
+        warning!("Replica is applying a command even though it is unable to write to disk.");
     }
 }
 

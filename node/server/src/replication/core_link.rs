@@ -12,19 +12,15 @@ use replication::{History, Id, SyncReply};
 use runtime::executor;
 use runtime::log::notice;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::permissions::AccessControl;
 use crate::core::Core;
-use crate::process::env::Env;
 use crate::replication::apply::{Inbound, receive_stream};
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
 use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::role_changed;
-use crate::replication::{Link, Replication, Scope, random_id};
+use crate::replication::{Link, Scope, random_id};
 use crate::scheduler::INTERVAL;
-use crate::storage::{Aof, ExistingKeys, LoadState, StagedLoad, restart_aof};
-use crate::tls;
+use crate::storage::{ExistingKeys, StagedLoad, restart_aof};
 
 /// Time between two looks whether the master has answered on the bus.
 const PONG_POLL: Duration = Duration::from_millis(5);
@@ -32,23 +28,9 @@ const PONG_POLL: Duration = Duration::from_millis(5);
 /// Bytes per read during a synchronization.
 const READ_BYTES: usize = 256 * 1024;
 
-view! {
-    /// Opens and closes the connection to the master.
-    pub struct MasterLink<'a> {
-        env: &'a Env,
-        tls: &'a tls::Settings,
-        clients: &'a mut Clients,
-        access: &'a AccessControl,
-        loading: &'a LoadState,
-        aof: &'a Aof,
-        replication: &'a mut Replication,
-    }
-    pub fn master_link(&mut self);
-}
-
 /// Closes the link and connects again at once. While data are loaded at startup, it only closes the link.
 pub fn reconnect(core: &mut Core) {
-    let MasterLink { clients, loading, replication, .. } = core.master_link();
+    let Core { clients, loading, replication, .. } = core;
     replication.close_link(clients);
     if loading.is_loading() {
         return;
@@ -62,7 +44,7 @@ pub fn reconnect(core: &mut Core) {
 /// Removes the state of `client` after it has disconnected, if it was a replica or the master. Commands that the master
 /// has sent only in part are discarded.
 pub fn forget_client(core: &mut Core, client: &Client) {
-    let MasterLink { env, replication, .. } = core.master_link();
+    let Core { env, replication, .. } = core;
     replication.forget_replica(env, client);
     if client.is_master() {
         replication.inbound = Inbound::default();
@@ -89,7 +71,7 @@ async fn run(core: Rc<RefCell<Core>>, id: u64) {
 /// Connects, does the handshake and synchronizes. On success the connection has become a client.
 async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
     let core = task.core();
-    let tls = core.borrow_mut().master_link().tls.to_master();
+    let tls = core.borrow_mut().tls.to_master();
     let (mut connection, since) = (task.connect(tls, READ_BYTES).await?, Instant::now());
     // The cluster bus must confirm that the address is still that of the master.
     while !core.borrow().cluster.trusts_master_address(since.elapsed().as_millis() as u64) {
@@ -102,7 +84,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
         SyncReply::Continue(id) => {
             let core = &mut *core.borrow_mut();
             if core.replication.stream.resume(id) {
-                core.role_switch().disconnect_replicas();
+                core.replication.drop_replicas(&mut core.clients);
             }
         }
         SyncReply::Full { place, payload } => {
@@ -136,7 +118,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     let core = &mut *task.core().borrow_mut();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
-    core.role_switch().disconnect_replicas();
+    core.replication.drop_replicas(&mut core.clients);
     notice!("PRIMARY <-> REPLICA sync: Flushing old data");
     let stream_db = staged.stream_db();
     let counts = staged.install(core, ExistingKeys::Replaced).map_err(load_failed)?;
@@ -155,7 +137,7 @@ fn attach_master(core: &mut Core, id: u64, connection: Connection<'_>) -> Result
     let mut rest = connection.received().to_vec();
     let (socket, secure, unread) = connection.stream.hand_over()?;
     rest.extend_from_slice(&unread);
-    let MasterLink { env, clients, access, aof, replication, .. } = core.master_link();
+    let Core { env, clients, access, aof, replication, .. } = core;
     let upstream = replication.upstream_of(id).ok_or(Ended::Replaced)?;
     let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
     (upstream.can_resume, upstream.left_behind, upstream.source.socket) = (true, false, None);

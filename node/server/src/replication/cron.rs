@@ -1,10 +1,7 @@
 //! The replication work that is done once a second.
 
-use cluster::Cluster;
 use runtime::log::warning;
 
-use crate::client::Clients;
-use crate::client::pause::Pause;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::core_link::reconnect;
@@ -14,40 +11,25 @@ use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
 use crate::replication::upstream::{Link, Upstream};
 use crate::replication::{Replication, Scope};
-use crate::storage::Aof;
-
-view! {
-    /// Keeps the connections of replication alive, and finds those that are dead.
-    pub struct Heartbeat<'a> {
-        env: &'a Env,
-        clients: &'a mut Clients,
-        pause: &'a Pause,
-        cluster: &'a Cluster,
-        aof: &'a Aof,
-        replication: &'a mut Replication,
-    }
-    pub fn heartbeat(&mut self);
-}
 
 /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.
 pub fn cron(core: &mut Core) {
-    if let Err(why) = core.heartbeat().check_master_link() {
+    if let Err(why) = check_master_link(core) {
         warning!("{why}");
         reconnect(core);
     }
-    let mut heartbeat = core.heartbeat();
-    let period_s = u64::from(heartbeat.env.config().replication.repl_ping_replica_period);
-    let is_ping_due = heartbeat.replication.count_second(period_s);
-    for &scope in heartbeat.replication.scopes() {
-        heartbeat.ping_replicas(scope, is_ping_due);
-        heartbeat.drop_dead_replicas(scope);
-        heartbeat.replication.trim_backlog(scope, heartbeat.env);
-        heartbeat.free_idle_backlog(scope);
+    let period_s = u64::from(core.env.config().replication.repl_ping_replica_period);
+    let is_ping_due = core.replication.count_second(period_s);
+    for &scope in core.replication.scopes() {
+        ping_replicas(core, scope, is_ping_due);
+        drop_dead_replicas(core, scope);
+        core.replication.trim_backlog(scope, &core.env);
+        core.replication.free_backlog_if_idle(&core.env, scope);
     }
     // Any core may have freed the backlog of the process.
     core.update_recording();
     begin_due_full_sync(core, false);
-    let Heartbeat { env, replication, .. } = core.heartbeat();
+    let Core { env, replication, .. } = core;
     replication.count_good_replicas(env);
 }
 
@@ -55,7 +37,7 @@ pub fn cron(core: &mut Core) {
 /// bus. The cluster will now fail over that master. Until there is a new one, this node should serve its old data rather
 /// than wait for the rest of the snapshot.
 pub fn abort_lost_full_sync(core: &mut Core) {
-    if core.heartbeat().is_full_sync_lost() {
+    if is_full_sync_lost(core) {
         warning!(
             "The PRIMARY does not respond on the cluster bus either. Aborting the full synchronization."
         );
@@ -63,81 +45,80 @@ pub fn abort_lost_full_sync(core: &mut Core) {
     }
 }
 
-impl Heartbeat<'_> {
-    /// Acknowledges this node's offset to its master. Fails with a line for the log if the link has timed out.
-    fn check_master_link(&mut self) -> Result<(), &'static str> {
-        let Some(upstream) = &self.replication.upstream else { return Ok(()) };
-        let Link::Streaming(session) = upstream.link() else { return Ok(()) };
-        upstream.source.master.check_silence(self.env)?;
-        if let Some(client) = self.clients.of_mut(session) {
-            self.replication.send_ack(self.env, self.aof, client);
-            self.clients.queue_flush(session.index);
-        }
-        Ok(())
-    }
-
-    /// Whether a snapshot is being received from a master that has been silent for the node timeout.
-    fn is_full_sync_lost(&self) -> bool {
-        let receives = |upstream: &&Upstream| matches!(upstream.link(), Link::ReceivingSnapshot(..));
-        let Some(upstream) = self.replication.upstream.as_ref().filter(receives) else { return false };
-        let Some(master) = self.cluster.myself().master.and_then(|master| self.cluster.node(master)) else {
-            return false;
-        };
-        let heard_ms = upstream.source.master.heard_ms.max(master.data_received);
-        self.env.bus_now().saturating_sub(heard_ms) > self.env.config().cluster.node_timeout
-    }
-
-    /// Keeps idle connections alive, so that replicas can tell an idle master from a dead one. Replicas that receive
-    /// the stream get a PING in it; those that wait for a snapshot get an empty line.
-    fn ping_replicas(&mut self, scope: Scope, is_due: bool) {
-        let (replication, core) = (&mut *self.replication, self.env.index());
-        // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
-        let is_frozen = self.pause.until_ms(self.env.now_ms()).is_some() && self.cluster.is_failing_over();
-        let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core == 0 };
-        if is_due && is_mine && !is_frozen {
-            replication.feed_control(scope, PING);
-        }
-        let waits = |replica: &&Replica| match replica.stage {
-            ReplicaState::Waiting(_) => true,
-            ReplicaState::Receiving(number) => replication.full_sync.needs_keepalive(number),
-            _ => false,
-        };
-        replication.read(scope, |stream| {
-            for replica in stream.replicas.of_core(core).filter(waits) {
-                write_to_replica(self.clients, replica.index, b"\n");
-            }
-        });
-    }
-
-    fn drop_dead_replicas(&mut self, scope: Scope) {
-        let timeout_ms = u64::from(self.env.config().replication.repl_timeout) * 1000;
-        let dead: Vec<Replica> = self.replication.read(scope, |stream| {
-            stream
-                .replicas
-                .of_core(self.env.index())
-                .filter(|replica| {
-                    replica.is_dead(self.env.now_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
-                })
-                .cloned()
-                .collect()
-        });
-        for replica in dead {
-            let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
-            warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
-            self.clients.close(replica.index);
-        }
-    }
-
+impl Replication {
     /// Frees a backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be promoted.
-    fn free_idle_backlog(&mut self, scope: Scope) {
-        let (now_ms, ttl_s) = (self.env.now_ms(), self.env.config().replication.repl_backlog_ttl);
-        let replication = &mut *self.replication;
+    fn free_backlog_if_idle(&mut self, env: &Env, scope: Scope) {
+        let (now_ms, ttl_s) = (env.now_ms(), env.config().replication.repl_backlog_ttl);
         match scope {
-            Scope::Core => !replication.is_replica() && replication.stream.free_idle_backlog(now_ms, ttl_s),
-            Scope::Process => replication
+            Scope::Core => !self.is_replica() && self.stream.free_idle_backlog(now_ms, ttl_s),
+            Scope::Process => self
                 .process
                 .with(|shared| shared.source.is_none() && shared.stream.free_idle_backlog(now_ms, ttl_s)),
         };
+    }
+}
+
+/// Acknowledges this node's offset to its master. Fails with a line for the log if the link has timed out.
+fn check_master_link(core: &mut Core) -> Result<(), &'static str> {
+    let Some(upstream) = &core.replication.upstream else { return Ok(()) };
+    let Link::Streaming(session) = upstream.link() else { return Ok(()) };
+    upstream.source.master.check_silence(&core.env)?;
+    if let Some(client) = core.clients.of_mut(session) {
+        core.replication.send_ack(&core.env, &core.aof, client);
+        core.clients.queue_flush(session.index);
+    }
+    Ok(())
+}
+
+/// Whether a snapshot is being received from a master that has been silent for the node timeout.
+fn is_full_sync_lost(core: &Core) -> bool {
+    let receives = |upstream: &&Upstream| matches!(upstream.link(), Link::ReceivingSnapshot(..));
+    let Some(upstream) = core.replication.upstream.as_ref().filter(receives) else { return false };
+    let Some(master) = core.cluster.myself().master.and_then(|master| core.cluster.node(master)) else {
+        return false;
+    };
+    let heard_ms = upstream.source.master.heard_ms.max(master.data_received);
+    core.env.bus_now().saturating_sub(heard_ms) > core.env.config().cluster.node_timeout
+}
+
+/// Keeps idle connections alive, so that replicas can tell an idle master from a dead one. Replicas that receive
+/// the stream get a PING in it; those that wait for a snapshot get an empty line.
+fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
+    let (replication, core_index) = (&mut core.replication, core.env.index());
+    // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
+    let is_frozen = core.pause.until_ms(core.env.now_ms()).is_some() && core.cluster.is_failing_over();
+    let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core_index == 0 };
+    if is_due && is_mine && !is_frozen {
+        replication.feed_control(scope, PING);
+    }
+    let waits = |replica: &&Replica| match replica.stage {
+        ReplicaState::Waiting(_) => true,
+        ReplicaState::Receiving(number) => replication.full_sync.needs_keepalive(number),
+        _ => false,
+    };
+    replication.read(scope, |stream| {
+        for replica in stream.replicas.of_core(core_index).filter(waits) {
+            write_to_replica(&mut core.clients, replica.index, b"\n");
+        }
+    });
+}
+
+fn drop_dead_replicas(core: &mut Core, scope: Scope) {
+    let timeout_ms = u64::from(core.env.config().replication.repl_timeout) * 1000;
+    let dead: Vec<Replica> = core.replication.read(scope, |stream| {
+        stream
+            .replicas
+            .of_core(core.env.index())
+            .filter(|replica| {
+                replica.is_dead(core.env.now_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
+            })
+            .cloned()
+            .collect()
+    });
+    for replica in dead {
+        let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
+        warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
+        core.clients.close(replica.index);
     }
 }
 

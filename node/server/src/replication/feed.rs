@@ -9,37 +9,20 @@ use runtime::{allocator, executor};
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::held_replies::{HeldReplies, Source};
-use crate::client::pause::Pause;
+use crate::client::held_replies::Source;
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_requested_full_sync;
 use crate::replication::replicas::ReplicaState;
 use crate::replication::stream::GET_ACK;
 use crate::replication::{Replication, Scope, senders};
-use crate::scheduler::Scheduler;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;
 
 /// The same for the stream of the process, which is copied while no other core can write to it.
 const COPY_BYTES: usize = 256 * 1024;
-
-view! {
-    /// Writes the stream to the connections of replicas.
-    pub struct ReplicaFeed<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        held_replies: &'a mut HeldReplies,
-        pause: &'a Pause,
-        replication: &'a mut Replication,
-    }
-    pub fn replica_feed(&mut self);
-}
 
 /// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
 /// that far.
@@ -54,20 +37,20 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 #[inline]
 pub fn push_stream(core: &mut Core) {
     core.publish_journal();
-    let was_polling = core.replica_feed().replication.is_polling;
-    if was_polling || core.replica_feed().replication.must_serve_replicas() {
+    let was_polling = core.replication.is_polling;
+    if was_polling || core.replication.must_serve_replicas() {
         begin_requested_full_sync(core);
-        core.replica_feed().queue_replicas();
-        if !was_polling && core.replica_feed().replication.is_polling {
+        queue_replicas(core);
+        if !was_polling && core.replication.is_polling {
             core.spawn(async |core| {
                 executor::sleep(senders::POLL).await;
                 let core = &mut *core.borrow_mut();
-                core.replica_feed().replication.is_polling = false;
-                core.replica_feed().replication.serves_process = true;
+                core.replication.is_polling = false;
+                core.replication.serves_process = true;
             });
         }
     }
-    core.replica_feed().copy_borrowed();
+    copy_borrowed(core);
 }
 
 /// Appends bytes outside the stream to the output of the replica at `index`.
@@ -185,99 +168,96 @@ impl Replication {
     }
 }
 
-impl ReplicaFeed<'_> {
-    /// Queues all replicas, so that the event loop sends them what is new.
-    fn queue_replicas(&mut self) {
-        let replication = &mut *self.replication;
-        // A failover compares offsets, so the stream must not grow during a pause.
-        let asks = replication.ack_requested && self.pause.until_ms(self.env.now_ms()).is_none();
-        if asks {
-            replication.ack_requested = false;
-            replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));
-        }
-        if std::mem::take(&mut replication.has_new_data) {
-            replication.trim_backlog(Scope::Core, self.env);
-            replication.replicas().iter().for_each(|replica| self.clients.queue_flush(replica.index));
-        }
-        let has_news = std::mem::take(&mut replication.has_process_news);
-        if std::mem::take(&mut replication.serves_process) || has_news || replication.is_polling {
-            self.queue_process_replicas(has_news, asks);
-        }
+/// Queues all replicas, so that the event loop sends them what is new.
+fn queue_replicas(core: &mut Core) {
+    let replication = &mut core.replication;
+    // A failover compares offsets, so the stream must not grow during a pause.
+    let asks = replication.ack_requested && core.pause.until_ms(core.env.now_ms()).is_none();
+    if asks {
+        replication.ack_requested = false;
+        replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));
     }
+    if std::mem::take(&mut replication.has_new_data) {
+        replication.trim_backlog(Scope::Core, &core.env);
+        replication.replicas().iter().for_each(|replica| core.clients.queue_flush(replica.index));
+    }
+    let has_news = std::mem::take(&mut replication.has_process_news);
+    if std::mem::take(&mut replication.serves_process) || has_news || replication.is_polling {
+        queue_process_replicas(core, has_news, asks);
+    }
+}
 
-    /// The same for the stream of the process, by the rules of `senders`. News that `is_urgent` does not wait for a poll.
-    fn queue_process_replicas(&mut self, has_news: bool, is_urgent: bool) {
-        let (Replication { process, is_polling, core, .. }, now) = (&mut *self.replication, Instant::now());
-        let mut wake = |core| self.mesh.send(core, || Message::ProcessStreamChanged);
-        process.with(|shared| {
-            shared.stream.trim(self.env.config().replication.repl_backlog_size);
-            let replicas = &mut shared.stream.replicas;
-            replicas.changes += u64::from(has_news);
-            let change = replicas.changes;
-            for replica in replicas.connections_mut() {
-                if replica.core == *core {
-                    replica.attention.look(now, is_polling);
-                    match replica.stage {
-                        ReplicaState::Dropped => self.clients.close(replica.index),
-                        _ => self.clients.queue_flush(replica.index),
-                    }
-                } else if has_news && (replica.attention.note(change, now) || is_urgent) {
-                    wake(replica.core);
+/// The same for the stream of the process, by the rules of `senders`. News that `is_urgent` does not wait for a poll.
+fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool) {
+    let (Replication { process, is_polling, core: core_index, .. }, now) =
+        (&mut core.replication, Instant::now());
+    let mut wake = |core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged);
+    process.with(|shared| {
+        shared.stream.trim(core.env.config().replication.repl_backlog_size);
+        let replicas = &mut shared.stream.replicas;
+        replicas.changes += u64::from(has_news);
+        let change = replicas.changes;
+        for replica in replicas.connections_mut() {
+            if replica.core == *core_index {
+                replica.attention.look(now, is_polling);
+                match replica.stage {
+                    ReplicaState::Dropped => core.clients.close(replica.index),
+                    _ => core.clients.queue_flush(replica.index),
+                }
+            } else if has_news && (replica.attention.note(change, now) || is_urgent) {
+                wake(replica.core);
+            }
+        }
+        let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
+        core.held_replies.pass(Source::Senders, passed);
+        // A process that follows a master acknowledges no writes.
+        if has_news && shared.source.is_none() {
+            core.held_replies.require(Source::Senders, change);
+        }
+        let stalled = &mut replicas.stalled;
+        stalled.retain(|(other, _)| other != core_index);
+        stalled.extract_if(.., |(_, at)| passed > *at).for_each(|(other, _)| wake(other));
+        if core.held_replies.waits_for(Source::Senders) {
+            allocator::shared(|| stalled.push((*core_index, passed)));
+        }
+    });
+}
+
+/// Copies a slice of the large values that the backlog only refers to.
+#[inline]
+fn copy_borrowed(core: &mut Core) {
+    if let Some(backlog) = core.replication.stream.backlog.as_mut().filter(|backlog| backlog.has_borrowed()) {
+        backlog.copy_borrowed();
+        core.replication.trim_backlog(Scope::Core, &core.env);
+        core.scheduler.keep_awake();
+    }
+}
+
+/// Puts the next part of its stream into the output of the replica at `index`, once everything before was sent.
+pub fn fill_replica(core: &mut Core, index: u32) {
+    let is_ready = |client: &&mut Client| !client.is_sending() && client.reply().is_empty();
+    let Some(output) = core.clients.get_mut(index).filter(is_ready).map(Client::reply_mut) else {
+        return;
+    };
+    let scope = core.replication.scope_of(index);
+    core.replication.change(scope, |stream| {
+        let replica = stream
+            .replicas
+            .get(core.env.index(), index)
+            .filter(|replica| replica.stage == ReplicaState::Online);
+        let (Some(replica), Some(backlog)) = (replica, &stream.backlog) else { return };
+        match scope {
+            Scope::Core => backlog.read(replica.cursor, SEND_BYTES).for_each(|piece| match piece {
+                Chunk::Shared(bytes) => output.shared(bytes),
+                Chunk::Passing(bytes) => output.raw(bytes),
+            }),
+            Scope::Process => {
+                let mut slices = backlog.slices(replica.cursor);
+                while let Some(bytes) = slices.next().filter(|_| output.len() < COPY_BYTES) {
+                    output.raw(bytes);
                 }
             }
-            let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
-            self.held_replies.pass(Source::Senders, passed);
-            // A process that follows a master acknowledges no writes.
-            if has_news && shared.source.is_none() {
-                self.held_replies.require(Source::Senders, change);
-            }
-            let stalled = &mut replicas.stalled;
-            stalled.retain(|(other, _)| other != core);
-            stalled.extract_if(.., |(_, at)| passed > *at).for_each(|(other, _)| wake(other));
-            if self.held_replies.waits_for(Source::Senders) {
-                allocator::shared(|| stalled.push((*core, passed)));
-            }
-        });
-    }
-
-    /// Copies a slice of the large values that the backlog only refers to.
-    #[inline]
-    fn copy_borrowed(&mut self) {
-        if let Some(backlog) =
-            self.replication.stream.backlog.as_mut().filter(|backlog| backlog.has_borrowed())
-        {
-            backlog.copy_borrowed();
-            self.replication.trim_backlog(Scope::Core, self.env);
-            self.scheduler.keep_awake();
         }
-    }
-
-    /// Puts the next part of its stream into the output of the replica at `index`, once everything before was sent.
-    pub fn fill_replica(&mut self, index: u32) {
-        let is_ready = |client: &&mut Client| !client.is_sending() && client.reply().is_empty();
-        let Some(output) = self.clients.get_mut(index).filter(is_ready).map(Client::reply_mut) else {
-            return;
-        };
-        let scope = self.replication.scope_of(index);
-        self.replication.change(scope, |stream| {
-            let replica = stream
-                .replicas
-                .get(self.env.index(), index)
-                .filter(|replica| replica.stage == ReplicaState::Online);
-            let (Some(replica), Some(backlog)) = (replica, &stream.backlog) else { return };
-            match scope {
-                Scope::Core => backlog.read(replica.cursor, SEND_BYTES).for_each(|piece| match piece {
-                    Chunk::Shared(bytes) => output.shared(bytes),
-                    Chunk::Passing(bytes) => output.raw(bytes),
-                }),
-                Scope::Process => {
-                    let mut slices = backlog.slices(replica.cursor);
-                    while let Some(bytes) = slices.next().filter(|_| output.len() < COPY_BYTES) {
-                        output.raw(bytes);
-                    }
-                }
-            }
-            replica.cursor += output.len() as u64;
-        });
-    }
+        replica.cursor += output.len() as u64;
+    });
 }

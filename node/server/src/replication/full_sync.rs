@@ -16,7 +16,6 @@ use std::task::{Poll, Waker};
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
-use cluster::Cluster;
 use rdb::format::Family;
 use replication::{Framing, MARK_LEN};
 use runtime::executor;
@@ -24,10 +23,8 @@ use runtime::executor::File;
 use runtime::log::{notice, warning};
 use store::SlotSet;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::process::env::Env;
 use crate::replication::feed::write_to_replica;
@@ -35,9 +32,8 @@ use crate::replication::process::snapshot::JoinedSnapshot;
 use crate::replication::process::whole_slots_field;
 use crate::replication::replicas::{Filter, Replica, ReplicaState, Replicas};
 use crate::replication::{Replication, Scope, random_id};
-use crate::scheduler::Scheduler;
-use crate::scripts::Scripting;
-use crate::storage::{OPEN_SLOTS, Snapshotter, pause_after_key, temporary_path};
+use crate::storage;
+use crate::storage::{OPEN_SLOTS, pause_after_key, temporary_path};
 
 /// Maximum unsent bytes of a snapshot per replica before production pauses.
 const WINDOW_BYTES: usize = 1024 * 1024;
@@ -139,7 +135,7 @@ impl Producer {
     async fn pull(&mut self, core: &RefCell<Core>) -> Result<(Vec<u8>, bool), SendError> {
         let mut bytes = Vec::new();
         let state = match self {
-            Producer::Core(id) => core.borrow_mut().snapshotter().pull(*id, &mut bytes),
+            Producer::Core(id) => storage::pull_snapshot(&mut core.borrow_mut(), *id, &mut bytes),
             Producer::Process(snapshot) => snapshot.pull(&mut bytes).await,
         };
         if state == Pull::Cancelled { Err(SendError::Cancelled) } else { Ok((bytes, state == Pull::Done)) }
@@ -179,30 +175,16 @@ impl From<io::Error> for SendError {
     }
 }
 
-view! {
-    /// Begins snapshots for replicas, and writes them to their connections.
-    pub struct FullSyncSender<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        data: &'a mut Data,
-        scripting: &'a Scripting,
-        replication: &'a mut Replication,
-    }
-    pub fn full_sync_sender(&mut self);
-}
-
 /// Begins a snapshot at once if that was asked for.
 pub(super) fn begin_requested_full_sync(core: &mut Core) {
-    if core.full_sync_sender().replication.full_sync.take_request() {
+    if core.replication.full_sync.take_request() {
         begin_due_full_sync(core, true);
     }
 }
 
 /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
 pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
-    let FullSyncSender { env, data, scripting, replication, .. } = core.full_sync_sender();
+    let Core { env, data, scripting, replication, .. } = core;
     // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
     if replication.full_sync.is_busy() || scripting.is_busy() || data.may_get_slots_back() {
         return;
@@ -213,7 +195,7 @@ pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
     };
     let Some(group) = replication.scopes().iter().find_map(due) else { return };
     if group.scope == Scope::Core {
-        let snapshot = core.full_sync_sender().begin_replica_snapshot(&group);
+        let snapshot = begin_replica_snapshot(core, &group);
         return start_transfer(core, group, Producer::Core(snapshot));
     }
     // Otherwise the cron tries again.
@@ -229,7 +211,7 @@ pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
 fn begin_joined_snapshot(core: &mut Core, group: Group) {
     // With a single core no transaction has done that.
     core.publish_journal();
-    let mut aux = core.full_sync_sender().replication.change_process(|shared| {
+    let mut aux = core.replication.change_process(|shared| {
         shared.ensure_backlog();
         shared.stream.aux_fields()
     });
@@ -240,7 +222,7 @@ fn begin_joined_snapshot(core: &mut Core, group: Group) {
 }
 
 fn start_transfer(core: &mut Core, group: Group, producer: Producer) {
-    let transfer = core.full_sync_sender().start_full_sync(group);
+    let transfer = start_full_sync(core, group);
     core.spawn(move |core| send_snapshot(core, transfer, producer));
 }
 
@@ -307,166 +289,166 @@ fn family_of(replica: &Replica, file_family: Family) -> Family {
     }
 }
 
-impl FullSyncSender<'_> {
-    fn snapshotter(&mut self) -> Snapshotter<'_> {
-        Snapshotter::new(self.env, self.data, self.scheduler)
-    }
-
-    /// Tells the replicas of `group` the position of the snapshot that has just begun.
-    fn start_full_sync(&mut self, group: Group) -> Transfer {
-        let Group { scope, receivers, to_sockets, .. } = group;
-        let target = if to_sockets { "replicas sockets" } else { "disk" };
-        notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
-        let number = self.replication.full_sync.begin();
-        self.replication.change(scope, |stream| {
-            let (id, offset) = (stream.history.id, stream.offset());
-            // A replica that loads the snapshot has not selected a database yet.
-            stream.select_again();
-            for index in receivers {
-                let replica = stream.replicas.get(self.env.index(), index);
-                let Some(replica) = replica.filter(|replica| replica.stage != ReplicaState::Dropped) else {
-                    continue;
-                };
-                (replica.stage, replica.cursor) = (ReplicaState::Receiving(number), offset);
-                replica.note_seen(self.env.now_ms());
-                if replica.acknowledges {
-                    write_to_replica(
-                        self.clients,
-                        index,
-                        format!("+FULLRESYNC {id} {offset}\r\n").as_bytes(),
-                    );
-                }
-            }
-        });
-        if scope == Scope::Core {
-            self.replication.repeat_waiting_set_slots();
-            self.replication.repeat_move_notes(self.cluster);
-        }
-        Transfer { scope, number, to_sockets }
-    }
-
-    fn begin_replica_snapshot(&mut self, group: &Group) -> SnapshotId {
-        let Group { filter, family, is_backup, .. } = *group;
-        let mut aux = self.replication.aux_fields(self.cluster);
-        aux.push(("aof-base", b"0".to_vec()));
-        if self.cluster.has_open_slots() {
-            aux.push((OPEN_SLOTS, self.cluster.open_slots_text().into_bytes()));
-        }
-        if is_backup {
-            let whole =
-                self.cluster.shard_slots().iter().filter(|slot| self.cluster.migrating_to(*slot).is_none());
-            aux.push(whole_slots_field(&whole.collect()));
-        }
-        let functions = self.scripting.library_codes().filter(|_| !filter.no_functions).cloned().collect();
-        self.snapshotter().begin_for(
-            family,
-            SnapshotOptions {
-                slots: filter.no_keys.then(SlotSet::new),
-                aux,
-                functions,
-                // Nothing would tell the reader of a backup that keys are missing.
-                on_flush: if is_backup { OnFlush::Cancel } else { OnFlush::Truncate },
-            },
-        )
-    }
-
-    fn temporary_path(&self, transfer: Transfer) -> PathBuf {
-        temporary_path(self.env, self.cluster, "temp-repl", transfer.number, "rdb")
-    }
-
-    fn receivers(&self, transfer: Transfer) -> Vec<u32> {
+impl Replication {
+    fn receivers_of(&self, env: &Env, transfer: Transfer) -> Vec<u32> {
         let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(transfer.number);
-        self.replication.read(transfer.scope, |stream| {
-            stream.replicas.of_core(self.env.index()).filter(of_this).map(|replica| replica.index).collect()
+        self.read(transfer.scope, |stream| {
+            stream.replicas.of_core(env.index()).filter(of_this).map(|replica| replica.index).collect()
         })
     }
 
-    /// Appends the next bytes of the snapshot to the output of all receivers.
-    fn send_snapshot_bytes(&mut self, transfer: Transfer, bytes: &Bytes) {
-        self.replication.full_sync.note_started();
-        for index in self.receivers(transfer) {
-            if let Some(client) = self.clients.get_mut(index) {
-                client.reply_mut().shared(bytes.clone());
-            }
-            self.clients.queue_flush(index);
-        }
-    }
-
-    /// Whether all receivers have room for more bytes; `None` if there are no receivers left.
-    fn has_room(&self, transfer: Transfer) -> Option<bool> {
-        let receivers = self.receivers(transfer);
-        let window = probe::limit(WINDOW_BYTES, 256);
-        let full = |index: &u32| self.clients.get(*index).is_some_and(|c| c.unsent() >= window);
-        if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
-    }
-
     /// Moves the receiver at `index` on to the stage that `next` returns, and returns it like that.
-    fn advance(
+    fn advance_full_sync(
         &mut self,
+        env: &Env,
         transfer: Transfer,
         index: u32,
         next: impl FnOnce(&Replica) -> ReplicaState,
     ) -> Option<Replica> {
-        self.replication.change(transfer.scope, |stream| {
-            let replica = stream.replicas.get(self.env.index(), index);
+        self.change(transfer.scope, |stream| {
+            let replica = stream.replicas.get(env.index(), index);
             // Another core may have dropped it just now.
             let replica =
                 replica.filter(|replica| replica.stage == ReplicaState::Receiving(transfer.number))?;
             replica.stage = next(replica);
-            replica.note_seen(self.env.now_ms());
+            replica.note_seen(env.now_ms());
             Some(replica.clone())
         })
     }
+}
 
-    fn end_full_sync(&mut self, transfer: Transfer, producer: Producer, outcome: Result<(), SendError>) {
-        if let Producer::Core(snapshot) = producer {
-            self.snapshotter().end(snapshot);
+/// Tells the replicas of `group` the position of the snapshot that has just begun.
+fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
+    let Group { scope, receivers, to_sockets, .. } = group;
+    let target = if to_sockets { "replicas sockets" } else { "disk" };
+    notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
+    let number = core.replication.full_sync.begin();
+    core.replication.change(scope, |stream| {
+        let (id, offset) = (stream.history.id, stream.offset());
+        // A replica that loads the snapshot has not selected a database yet.
+        stream.select_again();
+        for index in receivers {
+            let replica = stream.replicas.get(core.env.index(), index);
+            let Some(replica) = replica.filter(|replica| replica.stage != ReplicaState::Dropped) else {
+                continue;
+            };
+            (replica.stage, replica.cursor) = (ReplicaState::Receiving(number), offset);
+            replica.note_seen(core.env.now_ms());
+            if replica.acknowledges {
+                write_to_replica(
+                    &mut core.clients,
+                    index,
+                    format!("+FULLRESYNC {id} {offset}\r\n").as_bytes(),
+                );
+            }
         }
-        self.replication.full_sync.end();
-        match outcome {
-            Ok(()) => {
-                self.receivers(transfer).into_iter().for_each(|index| self.snapshot_sent(transfer, index))
+    });
+    if scope == Scope::Core {
+        core.replication.repeat_waiting_set_slots();
+        core.replication.repeat_move_notes(&core.cluster);
+    }
+    Transfer { scope, number, to_sockets }
+}
+
+fn begin_replica_snapshot(core: &mut Core, group: &Group) -> SnapshotId {
+    let Group { filter, family, is_backup, .. } = *group;
+    let mut aux = core.replication.aux_fields(&core.cluster);
+    aux.push(("aof-base", b"0".to_vec()));
+    if core.cluster.has_open_slots() {
+        aux.push((OPEN_SLOTS, core.cluster.open_slots_text().into_bytes()));
+    }
+    if is_backup {
+        let whole =
+            core.cluster.shard_slots().iter().filter(|slot| core.cluster.migrating_to(*slot).is_none());
+        aux.push(whole_slots_field(&whole.collect()));
+    }
+    let functions = core.scripting.library_codes().filter(|_| !filter.no_functions).cloned().collect();
+    storage::begin_snapshot_for(
+        core,
+        family,
+        SnapshotOptions {
+            slots: filter.no_keys.then(SlotSet::new),
+            aux,
+            functions,
+            // Nothing would tell the reader of a backup that keys are missing.
+            on_flush: if is_backup { OnFlush::Cancel } else { OnFlush::Truncate },
+        },
+    )
+}
+
+fn temporary_file(core: &Core, transfer: Transfer) -> PathBuf {
+    temporary_path(&core.env, &core.cluster, "temp-repl", transfer.number, "rdb")
+}
+
+/// Appends the next bytes of the snapshot to the output of all receivers.
+fn send_snapshot_bytes(core: &mut Core, transfer: Transfer, bytes: &Bytes) {
+    core.replication.full_sync.note_started();
+    for index in core.replication.receivers_of(&core.env, transfer) {
+        if let Some(client) = core.clients.get_mut(index) {
+            client.reply_mut().shared(bytes.clone());
+        }
+        core.clients.queue_flush(index);
+    }
+}
+
+/// Whether all receivers have room for more bytes; `None` if there are no receivers left.
+fn receivers_have_room(core: &Core, transfer: Transfer) -> Option<bool> {
+    let receivers = core.replication.receivers_of(&core.env, transfer);
+    let window = probe::limit(WINDOW_BYTES, 256);
+    let full = |index: &u32| core.clients.get(*index).is_some_and(|c| c.unsent() >= window);
+    if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
+}
+
+fn end_full_sync(core: &mut Core, transfer: Transfer, producer: Producer, outcome: Result<(), SendError>) {
+    if let Producer::Core(snapshot) = producer {
+        storage::end_snapshot(core, snapshot);
+    }
+    core.replication.full_sync.end();
+    match outcome {
+        Ok(()) => core
+            .replication
+            .receivers_of(&core.env, transfer)
+            .into_iter()
+            .for_each(|index| snapshot_sent(core, transfer, index)),
+        Err(SendError::Unwanted) => {
+            probe::mark(Mark::FullSyncIsAbandoned);
+            notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
+        }
+        Err(broken) => {
+            if let SendError::Io(error) = broken {
+                warning!("SYNC failed. The snapshot could not be written or read: {error}");
             }
-            Err(SendError::Unwanted) => {
-                probe::mark(Mark::FullSyncIsAbandoned);
-                notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
-            }
-            Err(broken) => {
-                if let SendError::Io(error) = broken {
-                    warning!("SYNC failed. The snapshot could not be written or read: {error}");
-                }
-                for index in self.receivers(transfer) {
-                    self.advance(transfer, index, |_| ReplicaState::Dropped);
-                    self.clients.close(index);
-                }
+            for index in core.replication.receivers_of(&core.env, transfer) {
+                core.replication.advance_full_sync(&core.env, transfer, index, |_| ReplicaState::Dropped);
+                core.clients.close(index);
             }
         }
     }
+}
 
-    /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
-    fn snapshot_sent(&mut self, transfer: Transfer, index: u32) {
-        let next = |replica: &Replica| match (replica.snapshot_only, transfer.to_sockets) {
-            (true, _) => ReplicaState::SnapshotSent,
-            // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
-            // acknowledgement.
-            (false, true) => ReplicaState::Loading,
-            (false, false) => ReplicaState::Online,
-        };
-        let Some(replica) = self.advance(transfer, index, next) else { return };
-        let name = replica.name();
-        match replica.stage {
-            ReplicaState::SnapshotSent => {
-                notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
-                self.clients.get_mut(index).into_iter().for_each(Client::close_after_reply);
-            }
-            ReplicaState::Loading => notice!(
-                "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF ACK from \
-                 replica to enable streaming"
-            ),
-            _ => notice!("Synchronization with replica {name} succeeded"),
+/// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
+fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
+    let next = |replica: &Replica| match (replica.snapshot_only, transfer.to_sockets) {
+        (true, _) => ReplicaState::SnapshotSent,
+        // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
+        // acknowledgement.
+        (false, true) => ReplicaState::Loading,
+        (false, false) => ReplicaState::Online,
+    };
+    let Some(replica) = core.replication.advance_full_sync(&core.env, transfer, index, next) else { return };
+    let name = replica.name();
+    match replica.stage {
+        ReplicaState::SnapshotSent => {
+            notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
+            core.clients.get_mut(index).into_iter().for_each(Client::close_after_reply);
         }
-        self.clients.queue_flush(index);
+        ReplicaState::Loading => notice!(
+            "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF ACK from \
+             replica to enable streaming"
+        ),
+        _ => notice!("Synchronization with replica {name} succeeded"),
     }
+    core.clients.queue_flush(index);
 }
 
 fn random_mark() -> [u8; MARK_LEN] {
@@ -477,14 +459,13 @@ fn random_mark() -> [u8; MARK_LEN] {
 /// Waits until all receivers have room; an error if none is left.
 async fn wait_for_room(core: &RefCell<Core>, transfer: Transfer) -> Result<(), SendError> {
     poll_fn(|context| {
-        let mut core = core.borrow_mut();
-        let sender = core.full_sync_sender();
-        match sender.has_room(transfer) {
+        let core = &mut *core.borrow_mut();
+        match receivers_have_room(core, transfer) {
             None => Poll::Ready(Err(SendError::Unwanted)),
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
                 probe::mark(Mark::FullSyncWaitsForReplica);
-                sender.replication.full_sync.wait(context.waker());
+                core.replication.full_sync.wait(context.waker());
                 Poll::Pending
             }
         }
@@ -496,14 +477,14 @@ async fn send_snapshot(core: Rc<RefCell<Core>>, transfer: Transfer, mut producer
     let outcome = if transfer.to_sockets {
         send_from_keys(&core, transfer, &mut producer).await
     } else {
-        let path = core.borrow_mut().full_sync_sender().temporary_path(transfer);
+        let path = temporary_file(&core.borrow_mut(), transfer);
         let sent = send_from_file(&core, transfer, &mut producer, &path).await;
         // The file may not exist.
         let _ = executor::remove(&path).await;
         sent
     };
     let core = &mut *core.borrow_mut();
-    core.full_sync_sender().end_full_sync(transfer, producer, outcome);
+    end_full_sync(core, transfer, producer, outcome);
     // Serve replicas that arrived meanwhile.
     begin_due_full_sync(core, false);
 }
@@ -513,8 +494,7 @@ async fn send_from_keys(
     transfer: Transfer,
     producer: &mut Producer,
 ) -> Result<(), SendError> {
-    let send =
-        |bytes: Vec<u8>| core.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
+    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), transfer, &bytes.into());
     let mark = random_mark();
     send(Framing::Marker(mark).header());
     loop {
@@ -535,8 +515,7 @@ async fn send_from_file(
     producer: &mut Producer,
     path: &Path,
 ) -> Result<(), SendError> {
-    let send =
-        |bytes: Vec<u8>| core.borrow_mut().full_sync_sender().send_snapshot_bytes(transfer, &bytes.into());
+    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), transfer, &bytes.into());
     let mut file = File::create(path)?;
     loop {
         let (bytes, is_done) = producer.pull(core).await?;

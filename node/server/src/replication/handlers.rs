@@ -5,8 +5,10 @@ use resp::parse_integer;
 
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::replication::accept::{accept_replica, take_acknowledgement};
+use crate::replication::info::role_report;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
-use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits};
+use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits, wait_for_replicas};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
 
@@ -93,7 +95,7 @@ pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         core.env.process().replication().with(|shared| shared.check_takeover(args[1]))?;
         core.take_over()?;
     }
-    core.sync_acceptor().accept(call.client, (args.len() > 1).then(|| (args[1], args[2])))?;
+    accept_replica(core, call.client, (args.len() > 1).then(|| (args[1], args[2])))?;
     // The backlog may be new, and must get every write from now on.
     core.update_recording();
     Ok(())
@@ -113,7 +115,8 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             b"ack" => {
                 if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
                     let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
-                    core.sync_acceptor().acknowledge(
+                    take_acknowledgement(
+                        core,
                         call.client,
                         acked,
                         synced,
@@ -126,7 +129,7 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             // Only a master sends GETACK, and the stream of a master is executed in `replication::apply`, not
             // here.
             b"getack" => return Ok(()),
-            option => core.sync_acceptor().configure(call.client, option, args[at + 1])?,
+            option => core.replication.configure_replica(&core.env, call.client, option, args[at + 1])?,
         }
     }
     call.client.reply_mut().ok();
@@ -135,9 +138,7 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// ROLE
 pub fn role(core: &Core, call: &mut Call<'_>) -> CommandResult {
-    core.replication_info()
-        .report(call.client.origin() == Origin::Ingress)
-        .write_role(call.client.reply_mut());
+    role_report(core, call.client.origin() == Origin::Ingress).write_role(call.client.reply_mut());
     Ok(())
 }
 
@@ -202,7 +203,7 @@ fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, kind: WaitKin
     }
     let may_block = !core.in_batch();
     core.publish_journal();
-    core.replica_waiter().wait_for(call, replicas, kind, timeout_ms, may_block);
+    wait_for_replicas(core, call, replicas, kind, timeout_ms, may_block);
 }
 
 /// Parses argument `index` as a timeout in milliseconds; 0 means no limit.

@@ -1,24 +1,14 @@
 //! Replication in INFO and in the metrics: the role, the master, the replicas and the stream.
 
-use cluster::Cluster;
 use resp::Reply;
 
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::process::{Failover, first_replica_core, is_whole};
 use crate::replication::replicas::Replica;
 use crate::replication::{Link, MasterReport, Replication, Scope, Stream};
 use crate::telemetry::{Fields, Sample, Samples};
 use crate::telemetry::{shown_host, write_field};
-
-view! {
-    /// Reads the state of replication.
-    pub struct ReplicationInfo<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        replication: &'a Replication,
-    }
-    pub fn replication_info(&self);
-}
 
 /// What INFO and ROLE tell of a core or of the process.
 pub struct Report {
@@ -84,99 +74,12 @@ impl Report {
     }
 }
 
-impl ReplicationInfo<'_> {
-    /// The report for a client of this core. `for_ingress`: it is connected to the ingress port.
-    pub fn report(&self, for_ingress: bool) -> Report {
-        let (replication, process) = (self.replication, &self.replication.process);
-        if for_ingress && process.is_used() && is_whole(self.cluster) {
-            let report = process
-                .with(|shared| Report::new(&shared.stream, shared.master(), shared.failover, self.env));
-            return Report { is_complete: true, ..report };
-        }
-        let master = if for_ingress { self.master_of_process() } else { replication.master() };
-        Report::new(&replication.stream, master, None, self.env)
-    }
-
-    /// Every connection to the ingress must see the same role. A process with replica cores counts as the replica that
-    /// the first of them is, unless it serves all slots.
-    fn master_of_process(&self) -> Option<MasterReport> {
-        let source = self.replication.process.with(|shared| shared.master());
-        let Some(replica) = first_replica_core(self.cluster).filter(|_| source.is_none()) else {
-            return source;
-        };
-        let own = self.replication.master();
-        let master = replica.master.and_then(|master| self.cluster.node(master));
-        let (Some(master), false) = (master, replica.is_myself()) else { return own };
-        // Only the sibling knows its link.
-        let (host, port) = self.cluster.endpoint(master, Default::default());
-        let (host, link) =
-            (host.to_string(), if master.is_unreachable() { Link::Down } else { Link::Following });
-        Some(MasterReport { link, heard_ms: self.env.bus_now(), ..MasterReport::new((host, port)) })
-    }
-
-    /// The section of INFO: the fields before the list of replicas, that list, and the fields after it.
-    pub fn section(&self, report: Report) -> (Fields, ReplicaLines, Fields) {
-        let (mut fields, master, config) =
-            (Fields::default(), report.master.as_ref(), &self.env.config().replication);
-        self.add_master(master, report.offset, &mut fields);
-        let down = master.filter(|master| !master.link.is_up()).map(|master| master.down_since_ms);
-        fields.first(
-            "master_link_down_since_seconds",
-            down.map(|ms| if ms == 0 { -1 } else { self.seconds_since(ms) }),
-        );
-        let stopped = master.and_then(|master| master.stopped.clone());
-        // Sentinel must not promote a replica that has stopped.
-        let priority = if stopped.is_some() && report.is_complete { 0 } else { config.replica_priority };
-        fields.first("master_link_stop_reason", stopped);
-        fields.first("slave_priority", master.map(|_| priority));
-        fields.first("slave_read_only", master.map(|_| config.replica_read_only || report.is_complete));
-        fields.first("replica_announced", master.map(|_| config.replica_announced));
-        fields.sum("connected_slaves", report.replicas.len());
-        let is_required = config.min_replicas_to_write > 0 && config.min_replicas_max_lag > 0;
-        fields.min("min_slaves_good_slaves", is_required.then_some(report.good_replicas));
-        let lines = report.replicas.iter().map(|replica| {
-            let (ip, port, state) = (shown_host(&replica.ip), replica.port, replica.state());
-            let (offset, lag) = (replica.acked(), self.lag_s(replica));
-            format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
-        });
-        (fields, ReplicaLines(lines.collect()), report.stream)
-    }
-
-    /// The link to the master. The fields about a full synchronization are absent at other times.
-    fn add_master(&self, master: Option<&MasterReport>, offset: u64, fields: &mut Fields) {
-        let snapshot = master.and_then(|master| {
-            if let Link::ReceivingSnapshot(loading) = master.link { Some(loading) } else { None }
-        });
-        let silence = master.map(|master| self.seconds_since(master.heard_ms));
-        let is_up = master.map(|master| master.link.is_up());
-        fields.first("role", if master.is_some() { "slave" } else { "master" });
-        fields.first("master_host", master.map(|master| shown_host(&master.host)));
-        fields.first("master_port", master.map(|master| master.port));
-        fields.first("master_link_status", is_up.map(|is_up| if is_up { "up" } else { "down" }));
-        fields.first("master_last_io_seconds_ago", if is_up == Some(false) { Some(-1) } else { silence });
-        fields.first("master_sync_in_progress", master.map(|_| snapshot.is_some()));
-        fields.first("slave_read_repl_offset", master.map(|master| offset + master.unapplied));
-        fields.first("slave_repl_offset", master.map(|_| offset));
-        fields.first("master_sync_total_bytes", snapshot.map(|snapshot| snapshot.total_bytes()));
-        fields.first("master_sync_read_bytes", snapshot.map(|snapshot| snapshot.loaded_bytes()));
-        fields.first("master_sync_left_bytes", snapshot.map(|snapshot| snapshot.left_bytes()));
-        fields.first("master_sync_perc", snapshot.map(|snapshot| snapshot.percent()));
-        fields.first("master_sync_last_io_seconds_ago", snapshot.and(silence));
-    }
-
-    fn seconds_since(&self, ms: u64) -> i64 {
-        (self.env.bus_now().saturating_sub(ms) / 1000) as i64
-    }
-
-    fn lag_s(&self, replica: &Replica) -> u64 {
-        if replica.is_online() { replica.lag_s(self.env.now_ms()) } else { 0 }
-    }
-
+impl Replication {
     /// The numbers of synchronizations that replicas have asked for. The first core counts those of the process.
-    pub fn add_syncs(&self, fields: &mut Fields) {
-        let own = self.replication.stream.sync_counts;
-        let shared = if self.env.index() == 0 {
-            self.replication.read(Scope::Process, |stream| stream.sync_counts)
+    pub fn add_syncs(&self, env: &Env, fields: &mut Fields) {
+        let own = self.stream.sync_counts;
+        let shared = if env.index() == 0 {
+            self.read(Scope::Process, |stream| stream.sync_counts)
         } else {
             Default::default()
         };
@@ -186,49 +89,128 @@ impl ReplicationInfo<'_> {
     }
 
     /// The memory of the backlog in bytes: within `repl-backlog-size`, and beyond it for replicas that lag.
-    pub fn backlog_memory(&self) -> (u64, u64) {
-        let excess = self.replication.excess_backlog(self.env.config().replication.repl_backlog_size);
-        (self.replication.backlog_memory().saturating_sub(excess), excess)
-    }
-
-    /// Whether this core is a replica in the cluster.
-    pub fn is_replica(&self) -> bool {
-        self.replication.is_replica()
+    pub fn memory_of_backlogs(&self, env: &Env) -> (u64, u64) {
+        let excess = self.excess_backlog(env.config().replication.repl_backlog_size);
+        (self.backlog_memory().saturating_sub(excess), excess)
     }
 
     /// Whether the link to the master of this core, or of the process, is up; `None` if there is no master.
-    pub fn is_link_up(&self) -> Option<bool> {
-        let master =
-            self.replication.master().or_else(|| self.replication.process.with(|shared| shared.master()));
+    pub fn reported_link_is_up(&self) -> Option<bool> {
+        let master = self.master().or_else(|| self.process.with(|shared| shared.master()));
         master.map(|master| master.link.is_up())
     }
 
     /// Whether a replica that is connected to this core still waits for its snapshot, or for the rest of it.
-    pub fn has_syncing_replica(&self) -> bool {
-        let any = |stream: &Stream| stream.replicas.of_core(self.env.index()).any(|it| !it.is_online());
-        self.replication.scopes().iter().any(|scope| self.replication.read(*scope, any))
+    pub fn has_syncing_replica(&self, env: &Env) -> bool {
+        let any = |stream: &Stream| stream.replicas.of_core(env.index()).any(|it| !it.is_online());
+        self.scopes().iter().any(|scope| self.read(*scope, any))
     }
 
     /// The bytes that each replica has not acknowledged.
-    pub fn lag_bytes_samples(&self) -> Samples {
-        self.by_replica(|replica, offset| offset.saturating_sub(replica.acked()))
+    pub fn lag_bytes_samples(&self, env: &Env) -> Samples {
+        self.by_replica(env, |replica, offset| offset.saturating_sub(replica.acked()))
     }
 
     /// The seconds since each replica's last acknowledgment.
-    pub fn lag_seconds_samples(&self) -> Samples {
-        self.by_replica(|replica, _| self.lag_s(replica))
+    pub fn lag_seconds_samples(&self, env: &Env) -> Samples {
+        self.by_replica(env, |replica, _| lag_s(env, replica))
     }
 
     /// A sample for each replica that is connected to this core. `value` gets the offset of its stream.
-    fn by_replica(&self, value: impl Fn(&Replica, u64) -> u64) -> Samples {
+    fn by_replica(&self, env: &Env, value: impl Fn(&Replica, u64) -> u64) -> Samples {
         let samples = |stream: &Stream| -> Samples {
             let sample = |replica: &Replica| {
                 Sample::labelled("replica", replica.name(), value(replica, stream.offset()) as f64)
             };
-            stream.replicas.of_core(self.env.index()).map(sample).collect()
+            stream.replicas.of_core(env.index()).map(sample).collect()
         };
-        self.replication.scopes().iter().flat_map(|scope| self.replication.read(*scope, samples)).collect()
+        self.scopes().iter().flat_map(|scope| self.read(*scope, samples)).collect()
     }
+}
+
+/// The report for a client of this core. `for_ingress`: it is connected to the ingress port.
+pub fn role_report(core: &Core, for_ingress: bool) -> Report {
+    let (replication, process) = (&core.replication, &core.replication.process);
+    if for_ingress && process.is_used() && is_whole(&core.cluster) {
+        let report =
+            process.with(|shared| Report::new(&shared.stream, shared.master(), shared.failover, &core.env));
+        return Report { is_complete: true, ..report };
+    }
+    let master = if for_ingress { master_of_process(core) } else { replication.master() };
+    Report::new(&replication.stream, master, None, &core.env)
+}
+
+/// Every connection to the ingress must see the same role. A process with replica cores counts as the replica that
+/// the first of them is, unless it serves all slots.
+fn master_of_process(core: &Core) -> Option<MasterReport> {
+    let source = core.replication.process.with(|shared| shared.master());
+    let Some(replica) = first_replica_core(&core.cluster).filter(|_| source.is_none()) else {
+        return source;
+    };
+    let own = core.replication.master();
+    let master = replica.master.and_then(|master| core.cluster.node(master));
+    let (Some(master), false) = (master, replica.is_myself()) else { return own };
+    // Only the sibling knows its link.
+    let (host, port) = core.cluster.endpoint(master, Default::default());
+    let (host, link) = (host.to_string(), if master.is_unreachable() { Link::Down } else { Link::Following });
+    Some(MasterReport { link, heard_ms: core.env.bus_now(), ..MasterReport::new((host, port)) })
+}
+
+/// The section of INFO: the fields before the list of replicas, that list, and the fields after it.
+pub fn section(env: &Env, report: Report) -> (Fields, ReplicaLines, Fields) {
+    let (mut fields, master, config) = (Fields::default(), report.master.as_ref(), &env.config().replication);
+    add_master(env, master, report.offset, &mut fields);
+    let down = master.filter(|master| !master.link.is_up()).map(|master| master.down_since_ms);
+    fields.first(
+        "master_link_down_since_seconds",
+        down.map(|ms| if ms == 0 { -1 } else { seconds_since(env, ms) }),
+    );
+    let stopped = master.and_then(|master| master.stopped.clone());
+    // Sentinel must not promote a replica that has stopped.
+    let priority = if stopped.is_some() && report.is_complete { 0 } else { config.replica_priority };
+    fields.first("master_link_stop_reason", stopped);
+    fields.first("slave_priority", master.map(|_| priority));
+    fields.first("slave_read_only", master.map(|_| config.replica_read_only || report.is_complete));
+    fields.first("replica_announced", master.map(|_| config.replica_announced));
+    fields.sum("connected_slaves", report.replicas.len());
+    let is_required = config.min_replicas_to_write > 0 && config.min_replicas_max_lag > 0;
+    fields.min("min_slaves_good_slaves", is_required.then_some(report.good_replicas));
+    let lines = report.replicas.iter().map(|replica| {
+        let (ip, port, state) = (shown_host(&replica.ip), replica.port, replica.state());
+        let (offset, lag) = (replica.acked(), lag_s(env, replica));
+        format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
+    });
+    (fields, ReplicaLines(lines.collect()), report.stream)
+}
+
+/// The link to the master. The fields about a full synchronization are absent at other times.
+fn add_master(env: &Env, master: Option<&MasterReport>, offset: u64, fields: &mut Fields) {
+    let snapshot = master.and_then(|master| {
+        if let Link::ReceivingSnapshot(loading) = master.link { Some(loading) } else { None }
+    });
+    let silence = master.map(|master| seconds_since(env, master.heard_ms));
+    let is_up = master.map(|master| master.link.is_up());
+    fields.first("role", if master.is_some() { "slave" } else { "master" });
+    fields.first("master_host", master.map(|master| shown_host(&master.host)));
+    fields.first("master_port", master.map(|master| master.port));
+    fields.first("master_link_status", is_up.map(|is_up| if is_up { "up" } else { "down" }));
+    fields.first("master_last_io_seconds_ago", if is_up == Some(false) { Some(-1) } else { silence });
+    fields.first("master_sync_in_progress", master.map(|_| snapshot.is_some()));
+    fields.first("slave_read_repl_offset", master.map(|master| offset + master.unapplied));
+    fields.first("slave_repl_offset", master.map(|_| offset));
+    fields.first("master_sync_total_bytes", snapshot.map(|snapshot| snapshot.total_bytes()));
+    fields.first("master_sync_read_bytes", snapshot.map(|snapshot| snapshot.loaded_bytes()));
+    fields.first("master_sync_left_bytes", snapshot.map(|snapshot| snapshot.left_bytes()));
+    fields.first("master_sync_perc", snapshot.map(|snapshot| snapshot.percent()));
+    fields.first("master_sync_last_io_seconds_ago", snapshot.and(silence));
+}
+
+fn seconds_since(env: &Env, ms: u64) -> i64 {
+    (env.bus_now().saturating_sub(ms) / 1000) as i64
+}
+
+fn lag_s(env: &Env, replica: &Replica) -> u64 {
+    if replica.is_online() { replica.lag_s(env.now_ms()) } else { 0 }
 }
 
 /// The lines about replicas. They get their numbers when they are written, after all cores are merged.

@@ -55,11 +55,11 @@ use cluster::SlotSet;
 pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
-pub use feed::{push_stream, replica_output_limit};
+pub use feed::{fill_replica, push_stream, replica_output_limit};
 use replication::Id;
 pub use role::{follow, unfollow};
 pub use stream::Stream;
-pub use synchronous::confirm_writes;
+pub use synchronous::{await_end_of_lease, confirm_writes, give_up_lease, report_pause, stop_confirming};
 pub use upstream::{Link, MasterReport};
 pub use waits::{Wait, WaitKind, answer_wait, answer_waits, refuse_wait};
 

@@ -22,21 +22,10 @@ pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas t
 const MASTER_DOWN: Error =
     Error::new("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
 
-view! {
-    /// Changes the role of this node.
-    pub struct RoleSwitch<'a> {
-        env: &'a Env,
-        clients: &'a mut Clients,
-        cluster: &'a mut Cluster,
-        replication: &'a mut Replication,
-    }
-    pub fn role_switch(&mut self);
-}
-
-impl RoleSwitch<'_> {
+impl Replication {
     /// Disconnects all replicas, so that they synchronize again.
-    pub(super) fn disconnect_replicas(&mut self) {
-        self.replication.disconnect_replicas(self.clients);
+    pub(super) fn drop_replicas(&mut self, clients: &mut Clients) {
+        self.disconnect_replicas(clients);
     }
 }
 
@@ -57,7 +46,7 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
             );
         }
     }
-    let RoleSwitch { clients, replication, .. } = core.role_switch();
+    let Core { clients, replication, .. } = core;
     replication.close_link(clients);
     if foreign {
         // The old ID would outlive the link in a snapshot, or as the second ID after a promotion.
@@ -71,7 +60,7 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
 
 /// Stops following a master. This node's stream continues under a new replication ID.
 pub fn unfollow(core: &mut Core) {
-    let RoleSwitch { env, clients, replication, .. } = core.role_switch();
+    let Core { env, clients, replication, .. } = core;
     if replication.is_replica() {
         replication.promote(clients, env.now_ms());
         replication.break_process_history();
@@ -83,7 +72,7 @@ pub fn unfollow(core: &mut Core) {
 pub(super) fn role_changed(core: &mut Core) {
     core.update_recording();
     core.update_expired_keys_mode();
-    let RoleSwitch { cluster, replication, .. } = core.role_switch();
+    let Core { cluster, replication, .. } = core;
     cluster.set_replication(replication.facts());
 }
 

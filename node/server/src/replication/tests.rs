@@ -9,6 +9,7 @@ use super::stream::SyncCounts;
 use super::*;
 use crate::core::Core;
 use crate::process::session::SessionId;
+use crate::replication::feed::fill_replica;
 
 /// Commands as they stand in the stream. Their words are separated by spaces.
 fn encode(commands: &[&str]) -> Vec<u8> {
@@ -22,7 +23,7 @@ fn encode(commands: &[&str]) -> Vec<u8> {
 /// Connects a replica that has the whole stream, and returns the index of its client.
 fn add_replica(core: &mut Core) -> u32 {
     core.replication.stream.ensure_backlog();
-    Core::update_recording(core);
+    core.update_recording();
     let (replica, id, next) =
         (core.connect(), core.replication.stream.history.id, core.replication.offset() + 1);
     assert_eq!(core.request(replica, &format!("PSYNC {id} {next}")), "+CONTINUE");
@@ -32,7 +33,7 @@ fn add_replica(core: &mut Core) -> u32 {
 /// What the replica is sent next.
 fn stream_of(core: &mut Core, replica: u32) -> String {
     push_stream(core);
-    core.replica_feed().fill_replica(replica);
+    fill_replica(core, replica);
     core.output(replica)
 }
 

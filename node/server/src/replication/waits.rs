@@ -7,7 +7,6 @@ use cluster::Cluster;
 use commands::{Error, Origin};
 use resp::{Reply, Segment};
 
-use crate::client::Clients;
 use crate::client::call::Call;
 use crate::core::Core;
 use crate::process::env::Env;
@@ -17,7 +16,6 @@ use crate::replication::Replication;
 use crate::replication::replicas::Replicas;
 use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
-use crate::telemetry::Telemetry;
 
 pub const WAITAOF_WITHOUT_LOG: Error =
     Error::new("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
@@ -204,65 +202,53 @@ impl Replication {
     }
 }
 
-view! {
-    /// Begins and ends the waits of clients for replicas.
-    pub struct Waiter<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        aof: &'a Aof,
-        replication: &'a mut Replication,
+impl Replication {
+    /// The offset up to which this node's append-only file is fsynced; `None` without one.
+    fn synced_offset(&self, aof: &Aof) -> Option<u64> {
+        aof.synced_offset(self.offset())
     }
-    pub fn replica_waiter(&mut self);
 }
 
-impl Waiter<'_> {
-    /// The offset up to which this node's append-only file is fsynced; `None` without one.
-    fn synced_offset(&self) -> Option<u64> {
-        self.aof.synced_offset(self.replication.offset())
+/// Replies at once if enough replicas have the client's writes or if it may not block; otherwise blocks the client.
+pub(super) fn wait_for_replicas(
+    core: &mut Core,
+    call: &mut Call<'_>,
+    replicas: usize,
+    kind: WaitKind,
+    timeout_ms: u64,
+    may_block: bool,
+) {
+    let own = (call.client.session(), None);
+    let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
+    // A write of an ingress client may have come to this core through any other, or with its slot, so it waits for
+    // all writes of this core so far.
+    let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
+        true => core.replication.offset(),
+        false => call.client.write_offset(),
+    };
+    let deadline_ms = (timeout_ms > 0).then(|| core.env.now_ms().saturating_add(timeout_ms));
+    let process_offset = Some(core.replication.process.end_of_writes());
+    let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
+    let progress = core.replication.progress(&core.cluster, &wait, core.replication.synced_offset(&core.aof));
+    if progress.satisfies(&wait) || !may_block {
+        return progress.write(&wait.kind, call.client.reply_mut());
     }
-
-    /// Replies at once if enough replicas have the client's writes or if it may not block; otherwise blocks the client.
-    pub(super) fn wait_for(
-        &mut self,
-        call: &mut Call<'_>,
-        replicas: usize,
-        kind: WaitKind,
-        timeout_ms: u64,
-        may_block: bool,
-    ) {
-        let own = (call.client.session(), None);
-        let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
-        // A write of an ingress client may have come to this core through any other, or with its slot, so it waits for
-        // all writes of this core so far.
-        let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
-            true => self.replication.offset(),
-            false => call.client.write_offset(),
-        };
-        let deadline_ms = (timeout_ms > 0).then(|| self.env.now_ms().saturating_add(timeout_ms));
-        let process_offset = Some(self.replication.process.end_of_writes());
-        let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
-        let progress = self.replication.progress(self.cluster, &wait, self.synced_offset());
-        if progress.satisfies(&wait) || !may_block {
-            return progress.write(&wait.kind, call.client.reply_mut());
-        }
-        self.replication.begin_wait(wait);
-        if call.part.is_none() {
-            call.client.block();
-        }
+    core.replication.begin_wait(wait);
+    if call.part.is_none() {
+        call.client.block();
     }
 }
 
 /// Ends the waits that are satisfied or timed out.
 pub fn answer_waits(core: &mut Core) {
-    let waiter = core.replica_waiter();
-    if waiter.replication.waits.is_empty() {
+    if core.replication.waits.is_empty() {
         return;
     }
-    for session in waiter.replication.finished_waits(waiter.env, waiter.cluster, waiter.synced_offset()) {
+    for session in
+        core.replication.finished_waits(&core.env, &core.cluster, core.replication.synced_offset(&core.aof))
+    {
         // A script or a transaction that has begun would be refused halfway.
-        if !core.is_in_request() || !core.replica_waiter().replication.waits.sets_slot(session) {
+        if !core.is_in_request() || !core.replication.waits.sets_slot(session) {
             answer_wait(core, session);
         } else {
             probe::mark(Mark::ScriptDelaysSetSlot);
@@ -272,17 +258,16 @@ pub fn answer_waits(core: &mut Core) {
 
 /// Ends all waits with their present results, because their offsets mean nothing in the stream of a new master.
 pub(super) fn answer_all_waits(core: &mut Core) {
-    let waiting: Vec<_> = core.replica_waiter().replication.waits.iter().map(|wait| wait.session).collect();
+    let waiting: Vec<_> = core.replication.waits.iter().map(|wait| wait.session).collect();
     waiting.into_iter().for_each(|session| _ = answer_wait(core, session));
 }
 
 /// Ends the wait of `session` with its present result. Returns whether there was one.
 pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
-    let waiter = core.replica_waiter();
-    let Some(wait) = waiter.replication.waits.remove(session) else { return false };
-    let progress = waiter.replication.progress(waiter.cluster, &wait, waiter.synced_offset());
+    let Some(wait) = core.replication.waits.remove(session) else { return false };
+    let progress = core.replication.progress(&core.cluster, &wait, core.replication.synced_offset(&core.aof));
     let answer = match &wait.kind {
-        _ if wait.is_hopeless(waiter.env) => Err(WAITAOF_WITHOUT_LOG),
+        _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
         WaitKind::SetSlot { words, .. } => core.finish_set_slot(words, session),
         WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
@@ -293,19 +278,19 @@ pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
 
 /// Ends the wait of `session` with an error. Returns whether there was one.
 pub fn refuse_wait(core: &mut Core, session: SessionId, error: Error) -> bool {
-    let wait = core.replica_waiter().replication.waits.remove(session);
+    let wait = core.replication.waits.remove(session);
     wait.map(|wait| end_wait(core, &wait, Err(error))).is_some()
 }
 
 fn end_wait(core: &mut Core, wait: &Wait, answer: Result<WaitProgress, Error>) {
-    let (waiter, mut reply) = (core.replica_waiter(), Reply::default());
+    let mut reply = Reply::default();
     match (answer, &wait.kind) {
-        (Err(error), _) => waiter.telemetry.reply_error(&mut reply, &error),
+        (Err(error), _) => core.telemetry.reply_error(&mut reply, &error),
         (Ok(_), WaitKind::SetSlot { .. } | WaitKind::MovedKeys) => reply.ok(),
         (Ok(progress), kind) => progress.write(kind, &mut reply),
     }
     match wait.reply_seq {
         Some(reply_seq) => core.answer_wait_part(wait.session, reply_seq, &reply),
-        None => waiter.clients.resume_waiter(wait.session, |output| output.append(&reply)),
+        None => core.clients.resume_waiter(wait.session, |output| output.append(&reply)),
     }
 }

@@ -12,7 +12,7 @@ use crate::command::Obstacle;
 use crate::core::Core;
 use crate::scripts::nested::{run_nested, script_may_run};
 use crate::scripts::running::Continuation;
-use crate::scripts::{RunningScript, ScriptCalls, ScriptKind, Scripting, SuspendedScript, end_reservation};
+use crate::scripts::{RunningScript, ScriptKind, Scripting, SuspendedScript, end_reservation};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
@@ -91,7 +91,7 @@ fn answer_call(core: &mut Core, mut call: Box<Call>) -> Result<Answer, Continuat
         Ok(()) => Ok(Answer::Replied(call)),
         Err(Obstacle::Later) => Err(Continuation::Retry(Step::Call(call))),
         Err(Obstacle::State(error) | Obstacle::Route(error)) => {
-            core.script_calls().telemetry.count_error(&error);
+            core.telemetry.count_error(&error);
             Ok(Answer::Refused(call, error.as_str().to_owned()))
         }
     }
@@ -106,11 +106,11 @@ fn answer_permission(core: &mut Core, call: &Call) -> Option<bool> {
 /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
 pub fn end_script(core: &mut Core, finished: Finished, reply: &mut Reply) {
     if core.coordinator.has_all() {
-        let ScriptCalls { telemetry, scripting, .. } = core.script_calls();
+        let Core { telemetry, scripting, .. } = core;
         let running = scripting.running().filter(|running| running.is_cross_core);
         running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
     }
-    core.script_calls().telemetry.count_script_errors(&finished.errors, finished.failed);
+    core.telemetry.count_script_errors(&finished.errors, finished.failed);
     reply.append(&finished.reply);
     core.scripting.engine.recycle(finished);
     core.scripting.finish();

@@ -1,24 +1,9 @@
 //! Scripts and functions in INFO and MEMORY STATS.
 
-use scripting::Usage;
-
 use crate::scripts::Scripting;
 use crate::telemetry::{Fields, Value};
 
-view! {
-    /// Reads what the Lua engine holds.
-    pub struct ScriptsInfo<'a> {
-        scripting: &'a Scripting,
-    }
-    pub fn scripts_info(&self);
-}
-
-impl ScriptsInfo<'_> {
-    /// The numbers and the memory of scripts and functions.
-    pub fn usage(&self) -> Usage {
-        self.scripting.usage()
-    }
-
+impl Scripting {
     /// Their fields in section Memory.
     pub fn add_memory(&self, fields: &mut Fields) {
         let usage = self.usage();

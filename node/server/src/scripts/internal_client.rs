@@ -5,20 +5,8 @@ use resp::Reply;
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions::AccessControl;
 use crate::core::Core;
-use crate::process::env::Env;
 use crate::scripts::Scripting;
-
-view! {
-    /// Lends the internal client.
-    pub struct InternalClient<'a> {
-        env: &'a Env,
-        access: &'a AccessControl,
-        scripting: &'a mut Scripting,
-    }
-    pub fn internal_client(&mut self);
-}
 
 /// Calls `run` with the internal client, as the user of `context`. Its output goes to `reply`.
 pub fn with_internal_client(
@@ -27,32 +15,32 @@ pub fn with_internal_client(
     context: ExecContext,
     run: impl FnOnce(&mut Core, &mut Client) -> CommandResult,
 ) -> CommandResult {
-    let mut client = core.internal_client().take(context)?;
+    let mut client = take_client(core, context)?;
     std::mem::swap(client.reply_mut(), reply);
     let outcome = run(core, &mut client);
     std::mem::swap(client.reply_mut(), reply);
     client.take_transaction();
-    core.internal_client().give(client);
+    core.scripting.give_client(client);
     outcome
 }
 
-impl InternalClient<'_> {
-    /// Takes the internal client, with the user of `context`. Creates it on first use.
-    pub fn take(&mut self, context: ExecContext) -> Result<Box<Client>, Error> {
-        let users = self.access.users();
-        let user = context.user.and_then(|user| users.by_id(user)).unwrap_or(users.default_user());
-        let mut client = match self.scripting.internal_client.take() {
-            Some(client) => client,
-            None => Client::internal(self.env, user.clone())
-                .map(Box::new)
-                .map_err(|e| Error::text(format!("ERR no descriptor for a script's client: {e}")))?,
-        };
-        client.act_as(user.clone(), context);
-        Ok(client)
-    }
-
+impl Scripting {
     /// Returns the internal client for reuse.
-    pub fn give(&mut self, client: Box<Client>) {
-        self.scripting.internal_client = Some(client);
+    pub fn give_client(&mut self, client: Box<Client>) {
+        self.internal_client = Some(client);
     }
+}
+
+/// Takes the internal client, with the user of `context`. Creates it on first use.
+pub fn take_client(core: &mut Core, context: ExecContext) -> Result<Box<Client>, Error> {
+    let users = core.access.users();
+    let user = context.user.and_then(|user| users.by_id(user)).unwrap_or(users.default_user());
+    let mut client = match core.scripting.internal_client.take() {
+        Some(client) => client,
+        None => Client::internal(&core.env, user.clone())
+            .map(Box::new)
+            .map_err(|e| Error::text(format!("ERR no descriptor for a script's client: {e}")))?,
+    };
+    client.act_as(user.clone(), context);
+    Ok(client)
 }

@@ -50,7 +50,6 @@ use std::task::{Poll, Waker};
 use base::Slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
-use cluster::Cluster;
 use commands::table::CommandRef;
 use commands::{Args, Error, table};
 use config::Config;
@@ -59,20 +58,17 @@ use scripting::{Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::keyspace::Data;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
-use crate::propagation::Propagation;
 pub use crate::scripts::confined::ScriptKeys;
-pub use crate::scripts::internal_client::with_internal_client;
+pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::end_reservation;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
-use crate::telemetry::{CommandRun, Telemetry};
+use crate::telemetry::CommandRun;
 
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;
@@ -134,25 +130,10 @@ pub struct Scripting {
     successor: Option<Engine>,
 }
 
-view! {
-    /// Routes and counts the commands of scripts.
-    pub struct ScriptCalls<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        propagation: &'a Propagation,
-        scripting: &'a mut Scripting,
-    }
-    pub fn script_calls(&mut self);
-}
-
-impl ScriptCalls<'_> {
-    /// Counts a server command that a script has called, or the command that has started a suspended script.
-    fn count(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-        let is_nested = self.propagation.batch().depth() > 0;
-        self.telemetry.count_command(self.env, CommandRun { command, args, start, failed, is_nested });
-    }
+/// Counts a server command that a script has called, or the command that has started a suspended script.
+fn count_script(core: &mut Core, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
+    let is_nested = core.propagation.batch().depth() > 0;
+    core.telemetry.count_command(&core.env, CommandRun { command, args, start, failed, is_nested });
 }
 
 impl Scripting {

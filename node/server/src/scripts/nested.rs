@@ -14,10 +14,11 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
-use crate::keyspace::{KeyReader, presence_of};
+use crate::keyspace::presence_of;
 use crate::pubsub::monitor;
 use crate::scripts::leave::follow_command;
-use crate::scripts::{ScriptCalls, with_internal_client};
+use crate::scripts::{count_script, with_internal_client};
+use crate::telemetry::Telemetry;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
 
@@ -57,9 +58,9 @@ fn run_words(
     let command = match CommandRef::resolve(&args) {
         Ok(command) => command,
         Err(error) if error.as_str().starts_with("ERR wrong number of arguments") => {
-            return core.script_calls().refuse(table::find_called(words[0]), WRONG_ARITY);
+            return refuse(&mut core.telemetry, table::find_called(words[0]), WRONG_ARITY);
         }
-        Err(_) => return core.script_calls().refuse(None, UNKNOWN),
+        Err(_) => return refuse(&mut core.telemetry, None, UNKNOWN),
     };
     let slot = match check_nested(core, command, &args) {
         Ok(slot) => slot,
@@ -67,7 +68,7 @@ fn run_words(
         Err(error) if error.code() == "BUSY" && core.scripting.must_finish() => {
             return Err(Obstacle::Later);
         }
-        Err(error) => return core.script_calls().refuse(Some(command), error),
+        Err(error) => return refuse(&mut core.telemetry, Some(command), error),
     };
     let Some(running) = core.scripting.running() else { return Err(Obstacle::State(DENIED)) };
     let caller = running.caller;
@@ -82,7 +83,7 @@ fn run_words(
     core.set_propagation_targets(outer);
     monitor::notify_monitors_of_call(core, context.db, command, &args);
     if let Err(error) = outcome {
-        core.script_calls().telemetry.fail(reply, mark, &error);
+        core.telemetry.fail(reply, mark, &error);
     }
     Ok(())
 }
@@ -120,7 +121,7 @@ fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result
         Obstacle::Route(error) => route_error(command, &error),
         other => other.into_error(),
     })?;
-    let slot = if is_cross_core { None } else { core.script_calls().check_slot(demand, args)? };
+    let slot = if is_cross_core { None } else { check_slot(core, demand, args)? };
     if command.has(table::WRITE) {
         core.scripting.note_write();
     }
@@ -151,7 +152,7 @@ fn run_with_internal_client(
         }
         Ok(())
     });
-    core.script_calls().count(command, args, start, outcome.is_err());
+    count_script(core, command, args, start, outcome.is_err());
     outcome
 }
 
@@ -172,58 +173,53 @@ fn route_error(command: CommandRef, error: &Error) -> Error {
     }
 }
 
-impl ScriptCalls<'_> {
-    /// Whether a command such as FLUSHALL would change only a part of what a client of the ingress takes for the server.
-    fn would_miss_keys(&self, command: CommandRef) -> bool {
-        command.is_on_all_keys()
-            && command.has(table::WRITE)
-            && (self.env.process().core_count() > 1
-                || self.env.is_standalone_for(true) && self.cluster.size() > 1)
-    }
+/// Whether a command such as FLUSHALL would change only a part of what a client of the ingress takes for the server.
+fn would_miss_keys(core: &Core, command: CommandRef) -> bool {
+    command.is_on_all_keys()
+        && command.has(table::WRITE)
+        && (core.env.process().core_count() > 1
+            || core.env.is_standalone_for(true) && core.cluster.size() > 1)
+}
 
-    fn refuse(&mut self, command: Option<CommandRef>, error: Error) -> Result<(), Obstacle> {
-        if let Some(command) = command {
-            self.telemetry.count_rejected(command);
-        }
-        Err(Obstacle::State(error))
+fn refuse(telemetry: &mut Telemetry, command: Option<CommandRef>, error: Error) -> Result<(), Obstacle> {
+    if let Some(command) = command {
+        telemetry.count_rejected(command);
     }
+    Err(Obstacle::State(error))
+}
 
-    /// The slot of the command's keys, if this node serves it and the script may access it.
-    fn check_slot(&mut self, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
-        let command = demand.command;
-        let Some(running) = self.scripting.running() else { return Err(DENIED) };
-        let is_ingress = running.caller.context.origin == Origin::Ingress;
-        let slot = match route::keys_of(&command, args) {
-            KeySlots::None if is_ingress && self.would_miss_keys(command) => return Err(NOT_LOCAL),
-            KeySlots::None => return Ok(None),
-            KeySlots::In(slot) => slot,
-            KeySlots::Across => {
-                return Err(Error::text(format!(
-                    "ERR Command '{}' in script attempted to access keys that don't hash to the same slot",
-                    command.full_name()
-                )));
-            }
-        };
-        let on_replicas = OnReplicas::of(self.env, self.cluster, is_ingress, || demand.flags);
-        let route_flags =
-            RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags };
-        let reader = KeyReader::new(self.env, self.cluster, self.data);
-        let is_here = |key: &[u8]| {
-            running.db == running.caller.context.db && running.routed_keys.contains(key)
-                || reader.has_key(running.db, slot, key)
-        };
-        match route::route(self.cluster, &command, slot, route_flags, || presence_of(command, args, is_here))
-        {
-            Route::Here => {}
-            Route::Node(_)
-                if self.scripting.outlives_master() && self.cluster.is_mine_or_my_masters(slot) => {}
-            Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
-            Route::Refuse(error) => return Err(route_error(command, &error)),
+/// The slot of the command's keys, if this node serves it and the script may access it.
+fn check_slot(core: &mut Core, demand: Demand, args: &Args<'_>) -> Result<Option<Slot>, Error> {
+    let command = demand.command;
+    let Some(running) = core.scripting.running() else { return Err(DENIED) };
+    let is_ingress = running.caller.context.origin == Origin::Ingress;
+    let slot = match route::keys_of(&command, args) {
+        KeySlots::None if is_ingress && would_miss_keys(core, command) => return Err(NOT_LOCAL),
+        KeySlots::None => return Ok(None),
+        KeySlots::In(slot) => slot,
+        KeySlots::Across => {
+            return Err(Error::text(format!(
+                "ERR Command '{}' in script attempted to access keys that don't hash to the same slot",
+                command.full_name()
+            )));
         }
-        let Some(running) = self.scripting.running_mut() else { return Err(DENIED) };
-        if !running.may_access(slot) {
-            return Err(OTHER_SLOT);
-        }
-        Ok(Some(slot))
+    };
+    let on_replicas = OnReplicas::of(&core.env, &core.cluster, is_ingress, || demand.flags);
+    let route_flags =
+        RouteFlags { must_finish: !demand.may_refuse, on_replicas, ..running.caller.route_flags };
+    let is_here = |key: &[u8]| {
+        running.db == running.caller.context.db && running.routed_keys.contains(key)
+            || core.data.has_key(&core.env, &core.cluster, running.db, slot, key)
+    };
+    match route::route(&core.cluster, &command, slot, route_flags, || presence_of(command, args, is_here)) {
+        Route::Here => {}
+        Route::Node(_) if core.scripting.outlives_master() && core.cluster.is_mine_or_my_masters(slot) => {}
+        Route::Node(_) | Route::Ask(_) => return Err(NOT_LOCAL),
+        Route::Refuse(error) => return Err(route_error(command, &error)),
     }
+    let Some(running) = core.scripting.running_mut() else { return Err(DENIED) };
+    if !running.may_access(slot) {
+        return Err(OTHER_SLOT);
+    }
+    Ok(Some(slot))
 }

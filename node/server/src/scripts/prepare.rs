@@ -107,9 +107,9 @@ pub fn run_script(
     }
     check_flags(core, code.flags(), is_read_only, is_on_slot)?;
     // A cross-core transaction follows its keys, and EXEC has been checked as a whole.
-    let meets_open_slots = core.script_calls().cluster.has_open_slots() && !core.coordinator.is_open();
+    let meets_open_slots = core.cluster.has_open_slots() && !core.coordinator.is_open();
     if meets_open_slots && is_alone {
-        Reach::of_command(core, command, args).check_open_slots(core.script_calls().cluster, &[])?;
+        Reach::of_command(core, command, args).check_open_slots(&core.cluster, &[])?;
     }
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);

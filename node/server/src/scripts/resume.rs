@@ -7,10 +7,11 @@ use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
 
+use crate::client::log_clients::set_log_client;
 use crate::core::Core;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
-use crate::scripts::{Demotion, RunningScript, ScriptKind, SuspendedScript};
+use crate::scripts::{Demotion, RunningScript, ScriptKind, SuspendedScript, count_script};
 
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
@@ -59,16 +60,15 @@ pub fn run_slice(core: &mut Core) {
             let cores = core.claimed_cores();
             let demotions = core.on_cores(&cores, |core| core.scripting.demotion);
             let demotion = demotions.into_iter().max().unwrap_or(Demotion::None);
-            let mut calls = core.script_calls();
             if demotion != Demotion::None {
                 probe::mark(Mark::ScriptOutlivesMaster);
-                calls.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
+                core.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
             }
             let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
-            let (failed, mark) = (calls.telemetry.take_script_failure(), calls.telemetry.log_mark());
-            calls.count(command, &Args::new(&words), started, failed);
-            calls.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
-            core.log_clients().set_log_client(caller.context.session, mark);
+            let (failed, mark) = (core.telemetry.take_script_failure(), core.telemetry.log_mark());
+            count_script(core, command, &Args::new(&words), started, failed);
+            core.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
+            set_log_client(core, caller.context.session, mark);
             core.complete_request(caller, reply, rest, demotion);
             if !core.scripting.is_suspended() {
                 core.scripting.demotion = Demotion::None;

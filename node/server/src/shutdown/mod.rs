@@ -41,6 +41,9 @@ use steps::Action;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::migration::cancel_migration;
+use crate::shutdown::steps::{
+    advance_steps, ask_lagging_replicas, may_exit, report_paused, report_ready, report_stored, saves_at_end,
+};
 use crate::storage::{AofState, Scope, cancel_save, save_despite_running};
 
 /// The reply to clients that requested a shutdown that failed or was cancelled.
@@ -59,28 +62,28 @@ fn take_step(core: &mut Core) {
     if requested.is_some() {
         cancel_imports(core);
     }
-    match core.steps().advance(requested) {
+    match advance_steps(core, requested) {
         None => {}
         Some(Action::Cancel) => cancel(core),
         Some(Action::PauseWrites(plan)) => pause_writes(core, plan),
         Some(Action::Store(plan)) => {
-            let is_stored = core.steps().may_exit(plan) && store_aof(core, plan);
-            let saves = is_stored && core.steps().saves_at_end(plan);
+            let is_stored = may_exit(core, plan) && store_aof(core, plan);
+            let saves = is_stored && saves_at_end(core, plan);
             if saves {
                 core.saves.schedule();
             }
             if is_stored || plan.has(flag::FORCE) {
-                core.steps().report_stored(plan);
+                report_stored(core, plan);
             }
             if !saves {
-                core.steps().report_ready(plan, is_stored);
+                report_ready(core, plan, is_stored);
             }
         }
         Some(Action::Save(plan)) => {
             let is_due = core.saves.is_scheduled() || core.saves.is_running();
             if !is_due || core.busy_script_error().is_none() {
                 let is_saved = !is_due || save_final_snapshot(core);
-                core.steps().report_ready(plan, is_saved);
+                report_ready(core, plan, is_saved);
             }
         }
         Some(Action::SaveAgain(plan)) => {
@@ -109,17 +112,17 @@ fn cancel_imports(core: &mut Core) {
 /// Pauses writes, and tells the other cores.
 fn pause_writes(core: &mut Core, plan: Plan) {
     core.close_gate();
-    core.steps().ask_lagging_replicas(plan);
+    ask_lagging_replicas(core, plan);
     let now_ms = core.env.now_ms();
     core.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);
     core.update_expired_keys_mode();
-    core.steps().report_paused(plan);
+    report_paused(core, plan);
 }
 
 /// Cancels the shutdown: clients are served again.
 fn cancel(core: &mut Core) {
     probe::mark(Mark::ShutdownIsCancelled);
-    core.steps().stay();
+    steps::stay(core);
     let home = core.env.folder();
     core.aof.schedule_missing_base(&home);
     core.pause.stop(PauseReason::Shutdown);
@@ -139,7 +142,7 @@ fn store_aof(core: &mut Core, plan: Plan) -> bool {
         warning!("The AOF is not rewritten yet after a failed fsync, can't exit.");
         return false;
     }
-    core.rewriter().cancel();
+    core.aof.cancel_rewrite(&mut core.data);
     // A save that is running is not needed any more.
     let _ = cancel_save(core, Scope::Core);
     core.aof.finish();

@@ -1,200 +1,175 @@
 //! When a core goes from one step of a shutdown to the next.
 
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use config::shutdown as flag;
 use runtime::log::{notice, warning};
 
-use crate::keyspace::Data;
-use crate::migration::Migration;
-use crate::process::env::Env;
-use crate::replication::Replication;
-use crate::scheduler::Scheduler;
-use crate::scripts::Scripting;
-use crate::shutdown::state::{CoreShutdown, Plan, ShutdownRequest, Step};
-use crate::storage::LoadState;
+use crate::core::Core;
+use crate::shutdown::state::{Plan, ShutdownRequest, Step};
 
 /// How long a replaced master goes on answering with MOVED, ms. Busy clients then need no broken connection to learn.
 const REDIRECT_MS: u64 = 200;
-
-view! {
-    /// Takes the steps of a shutdown.
-    pub struct Steps<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        cluster: &'a mut Cluster,
-        data: &'a Data,
-        scripting: &'a Scripting,
-        loading: &'a LoadState,
-        replication: &'a mut Replication,
-        migration: &'a mut Migration,
-        shutdown: &'a mut CoreShutdown,
-    }
-    pub fn steps(&mut self);
-}
 
 /// What must be done for the next step.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action {
     /// The shutdown was cancelled: undo its steps.
     Cancel,
-    /// Pause writes, then call [`Steps::report_paused`].
+    /// Pause writes, then call [`report_paused`].
     PauseWrites(Plan),
-    /// Store the AOF, then call [`Steps::report_stored`].
+    /// Store the AOF, then call [`report_stored`].
     Store(Plan),
-    /// Save unless a sibling has done that, then call [`Steps::report_ready`].
+    /// Save unless a sibling has done that, then call [`report_ready`].
     Save(Plan),
     /// Keys have changed since the final snapshot.
     SaveAgain(Plan),
 }
 
-impl Steps<'_> {
-    /// Goes to the next step of the `requested` shutdown if it is time, or returns what must be done for that.
-    pub fn advance(&mut self, requested: Option<(u64, ShutdownRequest)>) -> Option<Action> {
-        let (step, now_ms) = (self.shutdown.step(), self.env.now_ms());
-        match step {
-            Step::None => return self.begin(requested?),
-            _ if requested.map(|(attempt, _)| attempt) != step.plan().map(|plan| plan.attempt) => {
-                return Some(Action::Cancel);
-            }
-            Step::EndingMigrations { plan, step_end_ms } => {
-                if now_ms >= step_end_ms || !self.migration.has_granted_export() {
-                    return self.leave_cluster(plan);
-                }
-            }
-            Step::FailingOver { plan, step_end_ms } => {
-                if self.cluster.myself().is_replica() {
-                    probe::mark(Mark::ShutdownHandsOver);
-                    notice!("A replica has taken over.");
-                    let step_end_ms = plan.until_ms.min(now_ms + REDIRECT_MS);
-                    self.shutdown.enter(Step::Redirecting { plan, step_end_ms });
-                } else if now_ms >= step_end_ms || !self.cluster.awaits_successor() {
-                    warning!("No replica has taken over: shutting down as a master.");
-                    return Some(Action::PauseWrites(plan));
-                }
-            }
-            Step::Redirecting { plan, step_end_ms } => {
-                return (now_ms >= step_end_ms).then_some(Action::PauseWrites(plan));
-            }
-            Step::Paused(plan) => {
-                // What other cores sent before they paused is processed in the next iteration.
-                if self.env.process().shutdown().all_paused(plan.attempt) {
-                    self.shutdown.enter(Step::AllPaused(plan));
-                    self.scheduler.keep_awake();
-                }
-            }
-            Step::AllPaused(plan) => {
-                // A suspended script may have made only some of its changes, and these must not be saved.
-                let waits_for_script = self.scripting.is_busy() && self.saves_at_end(plan);
-                return (!self.waits_for_replicas(plan) && !waits_for_script).then_some(Action::Store(plan));
-            }
-            Step::Stored(plan) => {
-                return self.env.process().shutdown().all_stored(plan.attempt).then_some(Action::Save(plan));
-            }
-            // What no pause holds back, such as slots that come too late, must not be lost either.
-            Step::Ready { plan, has_snapshot } => {
-                let is_outdated = has_snapshot && self.data.dirty() > 0 && !self.scripting.is_busy();
-                return is_outdated.then_some(Action::SaveAgain(plan));
+/// Goes to the next step of the `requested` shutdown if it is time, or returns what must be done for that.
+pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>) -> Option<Action> {
+    let (step, now_ms) = (core.shutdown.step(), core.env.now_ms());
+    match step {
+        Step::None => return begin_steps(core, requested?),
+        _ if requested.map(|(attempt, _)| attempt) != step.plan().map(|plan| plan.attempt) => {
+            return Some(Action::Cancel);
+        }
+        Step::EndingMigrations { plan, step_end_ms } => {
+            if now_ms >= step_end_ms || !core.migration.has_granted_export() {
+                return leave_cluster(core, plan);
             }
         }
-        None
-    }
-
-    /// Cancels the exports.
-    fn begin(&mut self, (attempt, request): (u64, ShutdownRequest)) -> Option<Action> {
-        let (config, now_ms) = (self.env.config(), self.env.now_ms());
-        let mut flags = request.flags(config);
-        if self.loading.is_loading() {
-            flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
+        Step::FailingOver { plan, step_end_ms } => {
+            if core.cluster.myself().is_replica() {
+                probe::mark(Mark::ShutdownHandsOver);
+                notice!("A replica has taken over.");
+                let step_end_ms = plan.until_ms.min(now_ms + REDIRECT_MS);
+                core.shutdown.enter(Step::Redirecting { plan, step_end_ms });
+            } else if now_ms >= step_end_ms || !core.cluster.awaits_successor() {
+                warning!("No replica has taken over: shutting down as a master.");
+                return Some(Action::PauseWrites(plan));
+            }
         }
-        let timeout_ms = u64::from(config.general.shutdown_timeout) * 1000;
-        let until_ms = if flags & flag::NOW != 0 { 0 } else { now_ms + timeout_ms };
-        let step_end_ms = now_ms + config.cluster.manual_failover_timeout;
-        self.migration.cancel_exports();
-        let plan = Plan { attempt, flags, until_ms };
-        self.shutdown.enter(Step::EndingMigrations { plan, step_end_ms });
-        self.scheduler.keep_awake();
-        // This core will not save, so it must not take a write even if its load ends in the next iteration.
-        if self.loading.is_loading() { self.leave_cluster(plan) } else { None }
-    }
-
-    /// Asks a replica to take over, or else has writes paused at once.
-    fn leave_cluster(&mut self, plan: Plan) -> Option<Action> {
-        let (config, now_ms) = (self.env.config(), self.env.now_ms());
-        let is_requested = plan.has(flag::FAILOVER) && !self.loading.is_loading();
-        let fails_over = is_requested || (config.ringmaster.shutdown_failover && now_ms < plan.until_ms);
-        self.cluster.leave(fails_over, self.env.bus_now());
-        self.scheduler.keep_awake();
-        self.scheduler.wake_cron();
-        if !self.cluster.awaits_successor() {
-            return Some(Action::PauseWrites(plan));
+        Step::Redirecting { plan, step_end_ms } => {
+            return (now_ms >= step_end_ms).then_some(Action::PauseWrites(plan));
         }
-        let timeout_at = now_ms + config.cluster.manual_failover_timeout;
-        let step_end_ms = if is_requested { timeout_at } else { timeout_at.min(plan.until_ms) };
-        self.shutdown.enter(Step::FailingOver { plan, step_end_ms });
-        None
-    }
-
-    /// Stays in the cluster after a cancelled shutdown.
-    pub fn stay(&mut self) {
-        self.shutdown.enter(Step::None);
-        self.cluster.stay();
-    }
-
-    fn waits_for_replicas(&self, plan: Plan) -> bool {
-        self.env.now_ms() < plan.until_ms && self.replication.lagging_replicas() > 0
-    }
-
-    /// Asks the replicas for their offsets, if the core is going to wait for any.
-    pub fn ask_lagging_replicas(&mut self, plan: Plan) {
-        if self.waits_for_replicas(plan) {
-            notice!("Waiting for replicas before shutting down.");
-            self.replication.ask_for_acks();
+        Step::Paused(plan) => {
+            // What other cores sent before they paused is processed in the next iteration.
+            if core.env.process().shutdown().all_paused(plan.attempt) {
+                core.shutdown.enter(Step::AllPaused(plan));
+                core.scheduler.keep_awake();
+            }
+        }
+        Step::AllPaused(plan) => {
+            // A suspended script may have made only some of its changes, and these must not be saved.
+            let waits_for_script = core.scripting.is_busy() && saves_at_end(core, plan);
+            return (!waits_for_replicas(core, plan) && !waits_for_script).then_some(Action::Store(plan));
+        }
+        Step::Stored(plan) => {
+            return core.env.process().shutdown().all_stored(plan.attempt).then_some(Action::Save(plan));
+        }
+        // What no pause holds back, such as slots that come too late, must not be lost either.
+        Step::Ready { plan, has_snapshot } => {
+            let is_outdated = has_snapshot && core.data.dirty() > 0 && !core.scripting.is_busy();
+            return is_outdated.then_some(Action::SaveAgain(plan));
         }
     }
+    None
+}
 
-    /// Tells the other cores that this one has paused its writes.
-    pub fn report_paused(&mut self, plan: Plan) {
-        self.shutdown.enter(Step::Paused(plan));
-        self.env.process().shutdown().report_paused(plan.attempt);
-        self.env.process().wake_cores();
+/// Cancels the exports.
+fn begin_steps(core: &mut Core, (attempt, request): (u64, ShutdownRequest)) -> Option<Action> {
+    let (config, now_ms) = (core.env.config(), core.env.now_ms());
+    let mut flags = request.flags(config);
+    if core.loading.is_loading() {
+        flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
     }
+    let timeout_ms = u64::from(config.general.shutdown_timeout) * 1000;
+    let until_ms = if flags & flag::NOW != 0 { 0 } else { now_ms + timeout_ms };
+    let step_end_ms = now_ms + config.cluster.manual_failover_timeout;
+    core.migration.cancel_exports();
+    let plan = Plan { attempt, flags, until_ms };
+    core.shutdown.enter(Step::EndingMigrations { plan, step_end_ms });
+    core.scheduler.keep_awake();
+    // This core will not save, so it must not take a write even if its load ends in the next iteration.
+    if core.loading.is_loading() { leave_cluster(core, plan) } else { None }
+}
 
-    /// Whether the core writes an RDB file before it exits.
-    pub fn saves_at_end(&self, plan: Plan) -> bool {
-        let points = !self.env.config().persistence.save.is_empty() && !plan.has(flag::NOSAVE);
-        !self.loading.is_loading() && (points || plan.has(flag::SAVE))
+/// Asks a replica to take over, or else has writes paused at once.
+fn leave_cluster(core: &mut Core, plan: Plan) -> Option<Action> {
+    let (config, now_ms) = (core.env.config(), core.env.now_ms());
+    let is_requested = plan.has(flag::FAILOVER) && !core.loading.is_loading();
+    let fails_over = is_requested || (config.ringmaster.shutdown_failover && now_ms < plan.until_ms);
+    core.cluster.leave(fails_over, core.env.bus_now());
+    core.scheduler.keep_awake();
+    core.scheduler.wake_cron();
+    if !core.cluster.awaits_successor() {
+        return Some(Action::PauseWrites(plan));
     }
+    let timeout_at = now_ms + config.cluster.manual_failover_timeout;
+    let step_end_ms = if is_requested { timeout_at } else { timeout_at.min(plan.until_ms) };
+    core.shutdown.enter(Step::FailingOver { plan, step_end_ms });
+    None
+}
 
-    /// Logs the replicas that lag behind. Returns false if SAFE forbids this core to exit.
-    pub fn may_exit(&self, plan: Plan) -> bool {
-        self.replication.log_lagging_replicas(self.env.now_ms());
-        let is_needed = plan.has(flag::SAFE) && self.cluster.myself().is_voter();
-        if is_needed {
-            warning!("This master still has slots, so it is not SAFE to exit.");
-        }
-        !is_needed || plan.has(flag::FORCE)
-    }
+/// Stays in the cluster after a cancelled shutdown.
+pub fn stay(core: &mut Core) {
+    core.shutdown.enter(Step::None);
+    core.cluster.stay();
+}
 
-    /// Tells the other cores that the final save need not wait for this one.
-    pub fn report_stored(&mut self, plan: Plan) {
-        self.shutdown.enter(Step::Stored(plan));
-        self.env.process().shutdown().report_stored(plan.attempt);
-        self.env.process().wake_cores();
-    }
+fn waits_for_replicas(core: &Core, plan: Plan) -> bool {
+    core.env.now_ms() < plan.until_ms && core.replication.lagging_replicas() > 0
+}
 
-    /// Tells the main thread whether this core can exit.
-    pub fn report_ready(&mut self, plan: Plan, is_stored: bool) {
-        if !is_stored {
-            probe::mark(Mark::ShutdownCannotStore);
-        }
-        if !is_stored && plan.has(flag::FORCE) {
-            warning!("Exiting anyway, because FORCE was given.");
-        }
-        self.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && self.saves_at_end(plan) });
-        self.env.process().shutdown().report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));
-        self.env.process().wake_main_thread();
+/// Asks the replicas for their offsets, if the core is going to wait for any.
+pub fn ask_lagging_replicas(core: &mut Core, plan: Plan) {
+    if waits_for_replicas(core, plan) {
+        notice!("Waiting for replicas before shutting down.");
+        core.replication.ask_for_acks();
     }
+}
+
+/// Tells the other cores that this one has paused its writes.
+pub fn report_paused(core: &mut Core, plan: Plan) {
+    core.shutdown.enter(Step::Paused(plan));
+    core.env.process().shutdown().report_paused(plan.attempt);
+    core.env.process().wake_cores();
+}
+
+/// Whether the core writes an RDB file before it exits.
+pub fn saves_at_end(core: &Core, plan: Plan) -> bool {
+    let points = !core.env.config().persistence.save.is_empty() && !plan.has(flag::NOSAVE);
+    !core.loading.is_loading() && (points || plan.has(flag::SAVE))
+}
+
+/// Logs the replicas that lag behind. Returns false if SAFE forbids this core to exit.
+pub fn may_exit(core: &Core, plan: Plan) -> bool {
+    core.replication.log_lagging_replicas(core.env.now_ms());
+    let is_needed = plan.has(flag::SAFE) && core.cluster.myself().is_voter();
+    if is_needed {
+        warning!("This master still has slots, so it is not SAFE to exit.");
+    }
+    !is_needed || plan.has(flag::FORCE)
+}
+
+/// Tells the other cores that the final save need not wait for this one.
+pub fn report_stored(core: &mut Core, plan: Plan) {
+    core.shutdown.enter(Step::Stored(plan));
+    core.env.process().shutdown().report_stored(plan.attempt);
+    core.env.process().wake_cores();
+}
+
+/// Tells the main thread whether this core can exit.
+pub fn report_ready(core: &mut Core, plan: Plan, is_stored: bool) {
+    if !is_stored {
+        probe::mark(Mark::ShutdownCannotStore);
+    }
+    if !is_stored && plan.has(flag::FORCE) {
+        warning!("Exiting anyway, because FORCE was given.");
+    }
+    core.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && saves_at_end(core, plan) });
+    core.env.process().shutdown().report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));
+    core.env.process().wake_main_thread();
 }
 
 #[cfg(test)]
@@ -209,7 +184,7 @@ mod tests {
 
     fn next_action(core: &mut Core) -> Option<Action> {
         let requested = core.env.process().shutdown().requested();
-        core.steps().advance(requested)
+        advance_steps(core, requested)
     }
 
     /// Takes the steps up to the pause of writes.
@@ -269,7 +244,7 @@ mod tests {
         advance(&mut core);
         core.loading.end();
         let plan = core.shutdown.step().plan().unwrap();
-        assert!(!core.steps().saves_at_end(plan));
+        assert!(!saves_at_end(&core, plan));
         let writer = core.connect();
         assert_eq!(core.request(writer, "SET k v"), "", "so it must not acknowledge a write");
     }
@@ -284,8 +259,8 @@ mod tests {
 
     #[test]
     fn safe_keeps_a_master_with_slots_unless_force_is_given() {
-        let mut core = Core::for_test();
-        let mut may_exit = |flags| core.steps().may_exit(Plan { attempt: 1, flags, until_ms: 0 });
+        let core = Core::for_test();
+        let mut may_exit = |flags| may_exit(&core, Plan { attempt: 1, flags, until_ms: 0 });
         assert_eq!([0, flag::SAFE, flag::SAFE | flag::FORCE].map(&mut may_exit), [true, false, true]);
     }
 }

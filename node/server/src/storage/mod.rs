@@ -33,7 +33,10 @@ mod tests;
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{LOADING, LoadState, Loading, shows_old_data};
 pub use recovery::recover_files;
-pub use snapshots::{Snapshotter, slots_where};
+pub use snapshots::{
+    begin_snapshot, begin_snapshot_for, begin_snapshot_part, end_snapshot, pull_snapshot, reach_boundary,
+    slots_where, snapshot_file,
+};
 pub use staged_load::{StagedLoad, StagedPart};
 pub use startup::load_data;
 pub use streams::read_whole;
@@ -43,6 +46,6 @@ pub use self::aof::rewrite::{begin_due_aof_rewrite, replace_aofs, restart_aof, r
 pub use self::aof::{Aof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::reconcile_slots;
-pub use self::rdb::ownership::is_in_process;
+pub use self::rdb::ownership::{is_in_process, store_imported_slots};
 pub use self::rdb::save_state::Saves;
 pub use self::rdb::saves::{Scope, cancel_save, save_despite_running, save_if_due};

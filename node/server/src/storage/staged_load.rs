@@ -328,7 +328,7 @@ impl StagedLoad {
         }
         self.move_keys(&mut core.data, true);
         // Watched keys that did not exist before have changed, too.
-        core.key_writer().break_watches(|_| true);
+        core.data.break_watches(&core.env, &mut core.watch, |_| true);
         core.loading.last_load = self.counts;
         Ok(self.counts)
     }

@@ -8,7 +8,7 @@ use runtime::executor;
 use crate::core::Core;
 use crate::process::fatal;
 use crate::storage::aof::load::load_aof;
-use crate::storage::aof::rewrite::request_aof_rewrite;
+use crate::storage::aof::rewrite::{open_aof, request_aof_rewrite};
 use crate::storage::folders::DataFiles;
 use crate::storage::rdb::gather::{gather_slots, wait_for_siblings};
 use crate::storage::rdb::load::read_file;
@@ -37,7 +37,7 @@ pub async fn load_data(core: &RefCell<Core>) -> Loaded {
     let author = core.borrow().aof.author.clone();
     let gathered = gather_slots(core, author).await;
     // A new one begins with the keys of the RDB files.
-    if appendonly && core.borrow_mut().rewriter().open_aof().is_err() {
+    if appendonly && open_aof(&mut core.borrow_mut()).is_err() {
         fatal("Can't open the append-only file. See the errors above.");
     }
     let had_files = reads_aof || files.dump.exists();

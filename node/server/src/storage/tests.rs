@@ -11,11 +11,14 @@ use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::keyspace::delete_migrated;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
+use crate::storage::aof::commit::close_aof;
 use crate::storage::aof::load::reload_aof;
+use crate::storage::aof::rewrite::open_aof;
 use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
-use crate::storage::rdb::ownership::resolve_claims;
-use crate::storage::{ExistingKeys, ExpiredPolicy, Progress, StagedLoad, rdb_file};
+use crate::storage::rdb::ownership::{claim_of, resolve_claims};
+use crate::storage::snapshots::{end_snapshot, pull_snapshot};
+use crate::storage::{ExistingKeys, ExpiredPolicy, Progress, StagedLoad, rdb_file, snapshots};
 
 impl TestFolder {
     /// A core that keeps its files here, and a client of it.
@@ -45,7 +48,10 @@ fn encode(line: &str) -> String {
 
 fn begin_snapshot(core: &mut Core) -> SnapshotId {
     let (aux, functions) = (Vec::new(), Vec::new());
-    core.snapshotter().begin(SnapshotOptions { slots: None, aux, functions, on_flush: OnFlush::Cancel })
+    snapshots::begin_snapshot(
+        core,
+        SnapshotOptions { slots: None, aux, functions, on_flush: OnFlush::Cancel },
+    )
 }
 
 #[test]
@@ -58,8 +64,8 @@ fn a_snapshot_has_the_keys_of_the_moment_at_which_it_began() {
     core.request(client, "DEL {k}deleted");
     let session = core.clients.get(client).unwrap().session();
     delete_migrated(&mut core, session, key_slot(b"k"), &["{k}migrated".into()]);
-    while core.snapshotter().pull(id, &mut bytes) == Pull::More {}
-    core.snapshotter().end(id);
+    while pull_snapshot(&mut core, id, &mut bytes) == Pull::More {}
+    end_snapshot(&mut core, id);
 
     let mut staged = StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Drop);
     staged.feed(&bytes);
@@ -95,8 +101,8 @@ fn a_new_aof_begins_with_the_present_keys_and_takes_the_writes_after_them() {
     let folder = TestFolder::new();
     let (mut core, client) = folder.core(|config| config.persistence.appendonly = true);
     core.request(client, "SET k 1");
-    core.rewriter().open_aof().unwrap();
-    crate::propagation::Propagate::update_recording(&mut core);
+    open_aof(&mut core).unwrap();
+    core.update_recording();
     core.request(client, "INCR k");
     reload_aof(&mut core).unwrap();
     assert_eq!(core.request(client, "GET k"), "$1 2");
@@ -140,7 +146,7 @@ fn a_failed_fsync_is_not_forgotten_by_a_restart() {
     let start = || {
         let (mut core, client) = folder.core(|config| config.persistence.appendonly = true);
         core.aof.find_files().unwrap();
-        core.rewriter().open_aof().unwrap();
+        open_aof(&mut core).unwrap();
         (core, client)
     };
     let (mut first, _) = start();
@@ -159,8 +165,8 @@ fn a_shutdown_during_the_start_does_not_confirm_a_run_that_a_sibling_lacks() {
     });
     let home = rdb_file(&cores[0].env).with_file_name("appendonlydir");
     fs::create_dir_all(&home).unwrap();
-    cores[0].rewriter().open_aof().unwrap();
-    cores[0].committer().close();
+    open_aof(&mut cores[0]).unwrap();
+    close_aof(&mut cores[0]);
     let log = fs::read_to_string(home.join("appendonly.aof.1.incr.aof")).unwrap();
     assert!(
         log.starts_with("#RUN") && log.lines().filter(|line| !line.starts_with("#=")).count() == 1,
@@ -180,7 +186,7 @@ fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_it
         core.request(admin, &format!("CLUSTER SETSLOT {slot} {state}"));
     };
     let holders = |cores: [&Core; 2]| {
-        let mut claims = cores.map(|core| core.ownership().claim(Default::default(), |_| false));
+        let mut claims = cores.map(|core| claim_of(&core.cluster, Default::default(), |_| false));
         resolve_claims(&mut claims);
         claims.map(|claim| (claim.slots.contains(slot), claim.parts.contains(slot)))
     };

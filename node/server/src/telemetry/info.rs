@@ -21,20 +21,10 @@ pub const BUCKETS_US: [u64; 19] = [
     500_000, 1_000_000,
 ];
 
-view! {
-    /// Reads the counters.
-    pub struct TelemetryInfo<'a> {
-        env: &'a Env,
-        telemetry: &'a Telemetry,
-    }
-    pub fn telemetry_info(&self);
-}
-
-/// The fields of INFO.
-impl TelemetryInfo<'_> {
+impl Telemetry {
     /// Connections, commands and bytes.
     pub fn add_traffic(&self, fields: &mut Fields) {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         fields.sum("total_connections_received", stats.connections);
         fields.sum("total_commands_processed", stats.commands);
         fields.sum("instantaneous_ops_per_sec", stats.ops.per_second() as u64);
@@ -52,7 +42,7 @@ impl TelemetryInfo<'_> {
 
     /// Expired and evicted keys, and evicted clients.
     pub fn add_removals(&self, fields: &mut Fields) {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         fields.sum("expired_keys", stats.expired_keys);
         fields.sum("expired_fields", stats.expired_fields);
         fields.sum("expired_subkeys", stats.expired_fields);
@@ -65,12 +55,12 @@ impl TelemetryInfo<'_> {
 
     /// The percentage of the time that defragmentation may take now.
     pub fn add_defrag_effort(&self, fields: &mut Fields) {
-        fields.max("active_defrag_running", self.telemetry.stats.defrag.effort);
+        fields.max("active_defrag_running", self.stats.defrag.effort);
     }
 
     /// What it has done.
     pub fn add_defrag(&self, fields: &mut Fields) {
-        let counts = self.telemetry.stats.defrag;
+        let counts = self.stats.defrag;
         fields.sum("active_defrag_hits", counts.blocks[0]);
         fields.sum("active_defrag_misses", counts.blocks[1]);
         fields.sum("active_defrag_key_hits", counts.keys[0]);
@@ -81,14 +71,14 @@ impl TelemetryInfo<'_> {
 
     /// Lookups of keys.
     pub fn add_lookups(&self, fields: &mut Fields) {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         fields.sum("keyspace_hits", stats.hits);
         fields.sum("keyspace_misses", stats.misses);
     }
 
     /// Errors, reads and writes, the event loop, ACL denials and the load.
     pub fn add_activity(&self, fields: &mut Fields) {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         fields.sum("unexpected_error_replies", 0);
         fields.sum("total_error_replies", stats.errors);
         fields.sum("dump_payload_sanitizations", 0);
@@ -119,12 +109,12 @@ impl TelemetryInfo<'_> {
 
     /// The counters of the ingress and of the coordinator lock.
     pub fn ways(&self) -> &Ways {
-        &self.telemetry.stats.ways
+        &self.stats.ways
     }
 
     /// Section Debug.
     pub fn add_debug(&self, fields: &mut Fields) {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         fields.sum("eventloop_duration_aof_sum", 0);
         fields.sum("eventloop_duration_cron_sum", stats.loop_stats.cron_ns / 1000);
         fields.max("eventloop_duration_max", stats.loop_stats.longest_ns / 1000);
@@ -140,73 +130,63 @@ impl TelemetryInfo<'_> {
         fields.first("used_cpu_user_children", Value::Micros(children.user_us));
         fields.sum("used_cpu_sys_main_thread", Value::Micros(thread.system_us));
         fields.sum("used_cpu_user_main_thread", Value::Micros(thread.user_us));
-        fields.sum(
-            "used_active_time_main_thread",
-            Value::Micros(self.telemetry.stats.loop_stats.nanoseconds / 1000),
-        );
+        fields.sum("used_active_time_main_thread", Value::Micros(self.stats.loop_stats.nanoseconds / 1000));
     }
 
     /// Notes that `used` bytes are in use, and returns the peak.
     pub fn peak_memory(&self, used: u64) -> u64 {
-        self.telemetry.note_memory(used)
+        self.note_memory(used)
     }
 
     /// Section Commandstats.
     pub fn commands(&self) -> ByCommand {
         // Run time histograms are large and this section does not need them.
         let counts = |stats: &CommandStats| CommandStats { run_times: RunTimes::default(), ..*stats };
-        self.telemetry.stats.by_command().map(|(command, stats)| (command.id, counts(stats))).collect()
+        self.stats.by_command().map(|(command, stats)| (command.id, counts(stats))).collect()
     }
 
     /// Section Latencystats.
-    pub fn latencies(&self) -> ByCommand {
-        let is_tracked = self.env.config().insight.latency_tracking;
-        let timed =
-            self.telemetry.stats.by_command().filter(|(_, stats)| is_tracked && !stats.run_times.is_empty());
+    pub fn latencies(&self, env: &Env) -> ByCommand {
+        let is_tracked = env.config().insight.latency_tracking;
+        let timed = self.stats.by_command().filter(|(_, stats)| is_tracked && !stats.run_times.is_empty());
         timed.map(|(command, stats)| (command.id, stats.clone())).collect()
     }
 
     /// Section Errorstats.
     pub fn errors(&self) -> ErrorCounts {
-        ErrorCounts(self.telemetry.stats.errors_by_code.clone())
+        ErrorCounts(self.stats.errors_by_code.clone())
     }
 }
 
-/// The metrics that INFO does not show, or shows rounded.
-impl TelemetryInfo<'_> {
-    /// The recent load of the core, from 0 to 1.
-    pub fn busy_share(&self) -> f64 {
-        self.telemetry.busy_share()
-    }
-
+impl Telemetry {
     /// The time spent in iterations of the event loop.
     pub fn iteration_seconds(&self) -> f64 {
-        self.telemetry.stats.loop_stats.nanoseconds as f64 / 1e9
+        self.stats.loop_stats.nanoseconds as f64 / 1e9
     }
 
     /// The time spent in the background task.
     pub fn cron_seconds(&self) -> f64 {
-        self.telemetry.stats.loop_stats.cron_ns as f64 / 1e9
+        self.stats.loop_stats.cron_ns as f64 / 1e9
     }
 
     /// The time spent in commands.
     pub fn command_seconds(&self) -> f64 {
-        self.telemetry.stats.commands_us as f64 / 1e6
+        self.stats.commands_us as f64 / 1e6
     }
 
     /// The length of the slow log.
     pub fn slowlog_len(&self) -> usize {
-        self.telemetry.commandlog.entries(LogReason::Slow).len()
+        self.commandlog.entries(LogReason::Slow).len()
     }
 
     /// Whether HOTKEYS is tracking.
     pub fn tracks_hot_keys(&self) -> bool {
-        self.telemetry.hotkeys.is_on()
+        self.hotkeys.is_on()
     }
 
     /// One counter of each command that was called.
     pub fn command_samples(&self, count: impl Fn(&CommandStats) -> u64) -> Samples {
-        let counted = self.telemetry.stats.by_command();
+        let counted = self.stats.by_command();
         counted
             .map(|(command, stats)| Sample::labelled("command", command.full_name(), count(stats) as f64))
             .collect()
@@ -215,7 +195,7 @@ impl TelemetryInfo<'_> {
     /// One histogram per command that ran. The count of each bucket includes the buckets before it.
     pub fn duration_samples(&self) -> Samples {
         let mut samples = Vec::new();
-        for (command, stats) in self.telemetry.stats.by_command() {
+        for (command, stats) in self.stats.by_command() {
             if stats.run_times.is_empty() {
                 continue;
             }
@@ -244,13 +224,13 @@ impl TelemetryInfo<'_> {
 
     /// The error replies by code.
     pub fn error_samples(&self) -> Samples {
-        let codes = self.telemetry.stats.errors_by_code.iter();
+        let codes = self.stats.errors_by_code.iter();
         codes.map(|(code, count)| Sample::labelled("code", code.as_str(), *count as f64)).collect()
     }
 
     /// The denials by ACL rules, by what the user lacked.
     pub fn denial_samples(&self) -> Samples {
-        let stats = &self.telemetry.stats;
+        let stats = &self.stats;
         let lacked = [
             ("login", stats.denied_logins),
             ("command", stats.denied_commands),

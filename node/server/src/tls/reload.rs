@@ -12,28 +12,19 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::tls;
 
-view! {
-    /// Replaces the TLS settings of this core.
-    pub struct TlsReloader<'a> {
-        env: &'a Env,
-        tls: &'a mut tls::Settings,
-    }
-    pub fn tls_reloader(&mut self);
-}
-
-impl TlsReloader<'_> {
+impl tls::Settings {
     /// Uses `settings` for new connections. Files that do not fit, such as a new certificate beside the old key, change
     /// nothing.
-    pub fn adopt(&mut self, settings: Result<tls::Settings, String>) {
+    pub fn adopt(&mut self, env: &Env, settings: Result<tls::Settings, String>) {
         match settings {
             Ok(settings) => {
-                if self.env.index() == 0 {
-                    let new = settings.warnings.difference(&self.tls.warnings);
+                if env.index() == 0 {
+                    let new = settings.warnings.difference(&self.warnings);
                     new.for_each(|text| warning!("{text}"));
                 }
-                *self.tls = settings;
+                *self = settings;
             }
-            Err(e) if self.env.index() == 0 => warning!("Keeping the previous TLS configuration: {e}"),
+            Err(e) if env.index() == 0 => warning!("Keeping the previous TLS configuration: {e}"),
             Err(_) => {}
         }
     }
@@ -41,12 +32,12 @@ impl TlsReloader<'_> {
 
 /// Looks for changed files, if it is time.
 pub fn reload_if_due(core: &mut Core, is_loading: bool) {
-    let env = core.tls_reloader().env;
+    let env = &core.env;
     // Not while loading: the end of a reload tells systemd that the server is ready.
     if !is_loading && env.process().reload().begin(env.index()) {
         core.spawn(reload_on_request);
     }
-    let TlsReloader { env, tls } = core.tls_reloader();
+    let Core { env, tls, .. } = core;
     let now_ms = env.process().clock().uptime_ms();
     let interval_ms = u64::from(env.config().tls.auto_reload_interval) * 1000;
     if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
@@ -56,16 +47,16 @@ pub fn reload_if_due(core: &mut Core, is_loading: bool) {
 }
 
 async fn reload_on_request(core: Rc<RefCell<Core>>) {
-    if core.borrow_mut().tls_reloader().tls.fingerprint.is_some() {
+    if core.borrow_mut().tls.fingerprint.is_some() {
         reload(core.clone()).await;
     }
-    core.borrow_mut().tls_reloader().env.process().reload().end();
+    core.borrow_mut().env.process().reload().end();
 }
 
 async fn reload(core: Rc<RefCell<Core>>) {
     let (config, version, known) = {
-        let mut core = core.borrow_mut();
-        let TlsReloader { env, tls } = core.tls_reloader();
+        let core = &mut *core.borrow_mut();
+        let Core { env, tls, .. } = core;
         (env.config().clone(), env.config_version(), tls.fingerprint)
     };
     let changed = executor::run_on_helper(move || {
@@ -73,15 +64,14 @@ async fn reload(core: Rc<RefCell<Core>>) {
         (found != known).then(|| (found, tls::settings(&config)))
     });
     let Some((found, settings)) = changed.await else { return };
-    let mut core = core.borrow_mut();
-    let mut reloader = core.tls_reloader();
-    if reloader.env.config_version() != version {
+    let core = &mut *core.borrow_mut();
+    if core.env.config_version() != version {
         return; // CONFIG SET has read the files meanwhile, perhaps other ones.
     }
-    if reloader.env.index() == 0 && settings.is_ok() {
+    if core.env.index() == 0 && settings.is_ok() {
         notice!("TLS materials reloaded successfully");
     }
     // Files that do not fit are reported once, and tried again when they change.
-    reloader.tls.fingerprint = found;
-    reloader.adopt(settings);
+    core.tls.fingerprint = found;
+    core.tls.adopt(&core.env, settings);
 }

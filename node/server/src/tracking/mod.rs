@@ -26,40 +26,22 @@ mod tests;
 
 use std::collections::{BTreeSet, HashMap};
 
-use base::Random;
 use bytes::Bytes;
 use commands::table::CommandRef;
-pub use invalidate::stop_tracking;
-pub use remote::{add_remote_broadcast, end_remote_broadcast};
+pub use invalidate::{
+    break_redirect, broadcast, invalidate, invalidate_all, invalidate_slots, limit_tracking, remember_read,
+    stop_tracking,
+};
+pub use remote::{
+    add_remote_broadcast, end_remote_broadcast, hold_invalidations, on_all_invalid, on_invalidation,
+    on_redirected, release_invalidations,
+};
 use resp::Reply;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::coordinator::Coordinator;
-use crate::keyspace::Data;
-use crate::mesh::Mesh;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::pubsub::PubSub;
-use crate::telemetry::Telemetry;
 use crate::tracking::prefixes::Prefixes;
 use crate::tracking::table::Table;
-
-view! {
-    /// Remembers what clients have read, and sends them invalidation messages.
-    pub struct Invalidator<'a> {
-        env: &'a Env,
-        random: &'a mut Random,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        data: &'a mut Data,
-        coordinator: &'a Coordinator,
-        pubsub: &'a PubSub,
-        tracking: &'a mut Tracking,
-    }
-    pub fn invalidator(&mut self);
-}
 
 /// Which reads of a client are remembered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -11,7 +11,8 @@ use crate::mesh::frame::InvalidationKind;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
-use crate::tracking::{Invalidation, Invalidator, Mode, TrackingMode};
+use crate::tracking::invalidate::{invalidate_reader, push_redirected, send_invalidation};
+use crate::tracking::{Invalidation, Mode, TrackingMode};
 
 /// Starts to notify a client of another core in broadcasting mode.
 pub fn add_remote_broadcast(core: &mut Core, broadcast: &Broadcast) {
@@ -28,92 +29,90 @@ pub fn end_remote_broadcast(core: &mut Core, session: SessionId) {
     core.update_event_recording();
 }
 
-impl Invalidator<'_> {
-    /// Notifies a client of another core that keys have changed.
-    pub(super) fn invalidate_remote(&mut self, session: SessionId, keys: &[Bytes], kind: InvalidationKind) {
-        let held = self.tracking.held_invalidations.as_mut().filter(|(running, _)| *running == session);
-        if let Some(out) = held.map(|(_, frames)| frames).or(self.mesh.replies(session.core)) {
-            frame::write_invalidation_frame(out, session, kind, keys);
-        }
+/// Notifies a client of another core that keys have changed.
+pub(super) fn invalidate_remote(core: &mut Core, session: SessionId, keys: &[Bytes], kind: InvalidationKind) {
+    let held = core.tracking.held_invalidations.as_mut().filter(|(running, _)| *running == session);
+    if let Some(out) = held.map(|(_, frames)| frames).or(core.mesh.replies(session.core)) {
+        frame::write_invalidation_frame(out, session, kind, keys);
     }
+}
 
-    /// Keeps the invalidations for a client of a sibling until its running command has been answered.
-    pub fn hold_invalidations(&mut self, session: SessionId) {
-        self.release_invalidations();
-        self.tracking.held_invalidations = Some((session, Vec::new()));
+/// Keeps the invalidations for a client of a sibling until its running command has been answered.
+pub fn hold_invalidations(core: &mut Core, session: SessionId) {
+    release_invalidations(core);
+    core.tracking.held_invalidations = Some((session, Vec::new()));
+}
+
+/// Sends what [`hold_invalidations`] has kept.
+pub fn release_invalidations(core: &mut Core) {
+    if let Some((session, frames)) = core.tracking.held_invalidations.take()
+        && let Some(out) = core.mesh.replies(session.core)
+    {
+        out.extend(frames);
     }
+}
 
-    /// Sends what [`Invalidator::hold_invalidations`] has kept.
-    pub fn release_invalidations(&mut self) {
-        if let Some((session, frames)) = self.tracking.held_invalidations.take()
-            && let Some(out) = self.mesh.replies(session.core)
-        {
-            out.extend(frames);
-        }
+/// Another core reports that keys have changed.
+pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
+    if !core.clients.is_current(session) {
+        return;
     }
-
-    /// Another core reports that keys have changed.
-    pub fn on_invalidation(&mut self, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
-        if !self.clients.is_current(session) {
-            return;
-        }
-        if kind != InvalidationKind::Broadcast {
-            return self.invalidate_reader(session, keys, kind == InvalidationKind::Own);
-        }
-        if self.tracking.of(session.index).is_some_and(|settings| settings.mode == Mode::Broadcast) {
-            self.send_invalidation(session, &Invalidation::Keys(keys));
-        }
+    if kind != InvalidationKind::Broadcast {
+        return invalidate_reader(core, session, keys, kind == InvalidationKind::Own);
     }
-
-    /// Passes an invalidation on to the core that has the `target` of a client's REDIRECT.
-    pub(super) fn redirect_to_sibling(
-        &mut self,
-        session: SessionId,
-        target: SessionId,
-        invalidation: &Invalidation<'_>,
-    ) {
-        let keys = || match invalidation {
-            Invalidation::Keys(keys) => Some(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect()),
-            Invalidation::All => None,
-        };
-        self.mesh.send(target.core, || Message::Redirected { session, target, keys: keys() });
+    if core.tracking.of(session.index).is_some_and(|settings| settings.mode == Mode::Broadcast) {
+        send_invalidation(core, session, &Invalidation::Keys(keys));
     }
+}
 
-    /// Another core has passed an invalidation on.
-    pub fn on_redirected(&mut self, session: SessionId, target: SessionId, keys: Option<&[Bytes]>) {
-        if !self.push_redirected(target, &keys.map_or(Invalidation::All, Invalidation::Keys)) {
-            self.mesh.send(session.core, || Message::RedirectBroken(session, target));
-        }
+/// Passes an invalidation on to the core that has the `target` of a client's REDIRECT.
+pub(super) fn redirect_to_sibling(
+    core: &mut Core,
+    session: SessionId,
+    target: SessionId,
+    invalidation: &Invalidation<'_>,
+) {
+    let keys = || match invalidation {
+        Invalidation::Keys(keys) => Some(keys.iter().map(|key| Bytes::copy_from_slice(key)).collect()),
+        Invalidation::All => None,
+    };
+    core.mesh.send(target.core, || Message::Redirected { session, target, keys: keys() });
+}
+
+/// Another core has passed an invalidation on.
+pub fn on_redirected(core: &mut Core, session: SessionId, target: SessionId, keys: Option<&[Bytes]>) {
+    if !push_redirected(core, target, &keys.map_or(Invalidation::All, Invalidation::Keys)) {
+        core.mesh.send(session.core, || Message::RedirectBroken(session, target));
     }
+}
 
-    /// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
-    pub(super) fn request_broadcasts(&mut self, session: SessionId, settings: &TrackingMode) {
-        self.mesh.send_to_all(|| {
-            let prefixes = settings.prefixes.iter().map(|prefix| prefix[..].into()).collect();
-            Message::Broadcast(Box::new(Broadcast { session, prefixes, notify_own: !settings.no_loop }))
-        });
+/// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
+pub(super) fn request_broadcasts(core: &mut Core, session: SessionId, settings: &TrackingMode) {
+    core.mesh.send_to_all(|| {
+        let prefixes = settings.prefixes.iter().map(|prefix| prefix[..].into()).collect();
+        Message::Broadcast(Box::new(Broadcast { session, prefixes, notify_own: !settings.no_loop }))
+    });
+}
+
+/// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
+pub(super) fn invalidate_all_remote(core: &mut Core) {
+    if core.env.process().has_ingress() {
+        let in_transaction = core.coordinator.in_transaction();
+        core.tracking.flushed_before_replies = core
+            .clients
+            .iter()
+            .any(|client| client.has_reply_queue() && core.tracking.of(client.index()).is_some());
+        core.mesh.send_to_all(|| Message::AllInvalid { in_transaction });
     }
+}
 
-    /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
-    pub(super) fn invalidate_all_remote(&mut self) {
-        if self.env.process().has_ingress() {
-            let in_transaction = self.coordinator.in_transaction();
-            self.tracking.flushed_before_replies = self
-                .clients
-                .iter()
-                .any(|client| client.has_reply_queue() && self.tracking.of(client.index()).is_some());
-            self.mesh.send_to_all(|| Message::AllInvalid { in_transaction });
-        }
+/// All keys of another core were deleted: notifies the tracking clients of the ingress port.
+pub fn on_all_invalid(core: &mut Core, in_transaction: bool) {
+    if in_transaction && !core.tracking.flushed_before_replies {
+        // They have been told.
+        return;
     }
-
-    /// All keys of another core were deleted: notifies the tracking clients of the ingress port.
-    pub fn on_all_invalid(&mut self, in_transaction: bool) {
-        if in_transaction && !self.tracking.flushed_before_replies {
-            // They have been told.
-            return;
-        }
-        for client in self.tracking.of_ingress() {
-            self.send_invalidation(self.clients.session_at(client), &Invalidation::All);
-        }
+    for client in core.tracking.of_ingress() {
+        send_invalidation(core, core.clients.session_at(client), &Invalidation::All);
     }
 }

@@ -1,6 +1,7 @@
 //! Tests of when a tracking client is notified.
 
 use crate::core::Core;
+use crate::tracking::invalidate;
 
 const INVALIDATE_A: &str = ">2 $10 invalidate *1 $1 a";
 
@@ -49,6 +50,6 @@ fn broadcasts_are_collected_until_the_end_of_the_iteration() {
         core.request(writer, request);
     }
     assert_eq!(core.output(reader), "");
-    core.invalidator().broadcast();
+    invalidate::broadcast(&mut core);
     assert_eq!(core.output(reader), INVALIDATE_A);
 }

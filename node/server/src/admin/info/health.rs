@@ -8,13 +8,8 @@ use std::fmt::Write as _;
 use cluster::{Cluster, Node, Protection};
 use commands::table::WRITE;
 
-use crate::eviction::Eviction;
-use crate::keyspace::Data;
-use crate::process::env::Env;
-use crate::replication::Replication;
-use crate::replication::info::ReplicationInfo;
-use crate::storage::info::StorageInfo;
-use crate::storage::{Aof, LoadState, Saves};
+use crate::core::Core;
+use crate::storage;
 use crate::telemetry::{Sample, Samples};
 
 /// Something that can be wrong with a core, or with the cluster as that core sees it.
@@ -27,7 +22,7 @@ pub struct Check {
     fails: Condition,
 }
 
-type Condition = fn(&HealthInfo<'_>) -> bool;
+type Condition = fn(&Core) -> bool;
 
 const fn critical(name: &'static str, text: &'static str, fails: Condition) -> Check {
     Check { name, severity: "critical", text, fails }
@@ -59,7 +54,7 @@ pub const CHECKS: &[Check] = &[
             let takes_writes = core.cluster.myself().is_voter()
                 && !core.replication.is_replica()
                 && !core.data.is_imported();
-            takes_writes && core.replication.role_forbids(core.env, WRITE, false).is_some()
+            takes_writes && core.replication.role_forbids(&core.env, WRITE, false).is_some()
         },
     ),
     critical(
@@ -70,25 +65,25 @@ pub const CHECKS: &[Check] = &[
     ),
     warning("loading", "The data set is being loaded", |core| core.loading.is_loading()),
     warning("save_failed", "The last save failed", |core| {
-        !core.storage_info().last_save_ok() && !core.saves.blocks_writes(core.env.config())
+        !core.saves.last_save_ok() && !core.saves.blocks_writes(core.env.config())
     }),
     warning("storage_stalled", "The disk has made no progress with a file for 5 seconds", |core| {
-        core.storage_info().stalled_files() > 0
+        storage::info::stalled_files(&core.env) > 0
     }),
     warning("nodes_failing", "Some nodes of the cluster are not reachable", |core| {
         core.cluster.nodes().any(Node::is_unreachable)
     }),
     warning("replica_without_data", "A replica does not have its master's data yet", |core| {
-        core.awaits_sync() || core.replication_info().has_syncing_replica()
+        awaits_sync(core) || core.replication.has_syncing_replica(&core.env)
     }),
     warning("replica_link_down", "A replica has lost the link to its master", |core| {
-        !core.awaits_sync() && core.replication_info().is_link_up() == Some(false)
+        !awaits_sync(core) && core.replication.reported_link_is_up() == Some(false)
     }),
     warning("replica_beside_master", "A replica runs in the same process as its master", |core| {
         core.cluster.is_beside_its_master()
     }),
     warning("shard_without_replica", "A master has no reachable replica", |core| {
-        !core.masters_without_replica().is_empty()
+        !masters_without_replica(core).is_empty()
     }),
     warning(
         "writes_unprotected",
@@ -102,77 +97,49 @@ pub const CHECKS: &[Check] = &[
         "half_of_votes",
         "One machine holds at least half of the votes, so the cluster cannot survive its loss",
         |core| {
-            let (machines, all) = (core.machines(), core.cluster.size());
+            let (machines, all) = (machines(&core.cluster), core.cluster.size());
             let votes = |nodes: &Vec<&Node>| nodes.iter().filter(|node| node.is_voter()).count();
             machines.len() > 1 && all > 0 && machines.iter().any(|nodes| votes(nodes) * 2 >= all)
         },
     ),
 ];
 
-view! {
-    /// Reads what the checks depend on.
-    pub struct HealthInfo<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        eviction: &'a Eviction,
-        saves: &'a Saves,
-        loading: &'a LoadState,
-        aof: &'a Aof,
-        replication: &'a Replication,
-    }
-    pub fn health_info(&self);
+/// Runs all checks.
+pub fn verdicts(core: &Core) -> Verdicts {
+    Verdicts(CHECKS.iter().map(|check| (check.fails)(core)).collect())
 }
 
-impl<'a> HealthInfo<'a> {
-    /// Runs all checks.
-    pub fn verdicts(&self) -> Verdicts {
-        Verdicts(CHECKS.iter().map(|check| (check.fails)(self)).collect())
-    }
+/// Whether this core, or the process, is a replica that does not have its master's data yet.
+pub fn awaits_sync(core: &Core) -> bool {
+    let source = core.env.process().replication().with(|shared| shared.master());
+    core.cluster.myself().is_replica() && !core.replication.has_been_in_sync()
+        || source.is_some_and(|master| !master.has_been_up())
+}
 
-    /// Whether this core, or the process, is a replica that does not have its master's data yet.
-    pub fn awaits_sync(&self) -> bool {
-        let source = self.env.process().replication().with(|shared| shared.master());
-        self.cluster.myself().is_replica() && !self.replication.has_been_in_sync()
-            || source.is_some_and(|master| !master.has_been_up())
-    }
+/// The nodes, reachable or not, by IP address; by process if all have the same.
+pub fn machines(cluster: &Cluster) -> Vec<Vec<&Node>> {
+    let by_address = grouped(cluster, |node| &node.address.ip);
+    if by_address.len() > 1 { by_address } else { grouped(cluster, |node| node.process.ok_or(node.id)) }
+}
 
-    /// The nodes, reachable or not, by IP address; by process if all have the same.
-    pub fn machines(&self) -> Vec<Vec<&'a Node>> {
-        let by_address = self.grouped(|node| &node.address.ip);
-        if by_address.len() > 1 { by_address } else { self.grouped(|node| node.process.ok_or(node.id)) }
+fn grouped<'a, K: Ord>(cluster: &'a Cluster, key: impl Fn(&'a Node) -> K) -> Vec<Vec<&'a Node>> {
+    let mut groups: BTreeMap<K, Vec<&Node>> = BTreeMap::new();
+    for node in cluster.nodes().filter(|node| !node.in_handshake()) {
+        groups.entry(key(if node.sibling { cluster.myself() } else { node })).or_default().push(node);
     }
+    groups.into_values().collect()
+}
 
-    fn grouped<K: Ord>(&self, key: impl Fn(&'a Node) -> K) -> Vec<Vec<&'a Node>> {
-        let mut groups: BTreeMap<K, Vec<&Node>> = BTreeMap::new();
-        for node in self.cluster.nodes().filter(|node| !node.in_handshake()) {
-            groups
-                .entry(key(if node.sibling { self.cluster.myself() } else { node }))
-                .or_default()
-                .push(node);
-        }
-        groups.into_values().collect()
+/// The masters with slots that lack a reachable replica. None does in a cluster that is not meant to have replicas.
+pub fn masters_without_replica(core: &Core) -> Vec<&Node> {
+    let cluster = &core.cluster;
+    let replicas = || cluster.nodes().filter(|node| node.is_replica());
+    if core.env.config().ringmaster.cluster_replicas <= 0 && replicas().next().is_none() {
+        return Vec::new();
     }
-
-    /// The masters with slots that lack a reachable replica. None does in a cluster that is not meant to have replicas.
-    pub fn masters_without_replica(&self) -> Vec<&'a Node> {
-        let cluster = self.cluster;
-        let replicas = || cluster.nodes().filter(|node| node.is_replica());
-        if self.env.config().ringmaster.cluster_replicas <= 0 && replicas().next().is_none() {
-            return Vec::new();
-        }
-        let masters = replicas().filter(|node| !node.is_unreachable()).filter_map(|node| node.master);
-        let covered: BTreeSet<_> = masters.filter_map(|master| Some(cluster.node(master)?.id)).collect();
-        cluster.nodes().filter(|node| node.is_voter() && !covered.contains(&node.id)).collect()
-    }
-
-    fn storage_info(&self) -> StorageInfo<'a> {
-        StorageInfo::new(self.env, self.data, self.saves, self.loading, self.aof, self.replication)
-    }
-
-    fn replication_info(&self) -> ReplicationInfo<'a> {
-        ReplicationInfo::new(self.env, self.cluster, self.replication)
-    }
+    let masters = replicas().filter(|node| !node.is_unreachable()).filter_map(|node| node.master);
+    let covered: BTreeSet<_> = masters.filter_map(|master| Some(cluster.node(master)?.id)).collect();
+    cluster.nodes().filter(|node| node.is_voter() && !covered.contains(&node.id)).collect()
 }
 
 /// Whether each of [`CHECKS`] fails.
@@ -223,7 +190,7 @@ mod tests {
     #[test]
     fn a_process_without_replicas_is_healthy() {
         for core in [1, 3].into_iter().flat_map(|cores| Core::siblings_for_test(cores, |_| ())) {
-            assert_eq!(lines(&core.health_info().verdicts()), "");
+            assert_eq!(lines(&verdicts(&core)), "");
         }
     }
 
@@ -231,10 +198,10 @@ mod tests {
     fn a_process_fails_the_checks_of_all_its_cores() {
         let refuses = Core::for_test_with(|config| config.replication.min_replicas_to_write = 1);
         let lacks_replica = Core::for_test_with(|config| config.ringmaster.cluster_replicas = 1);
-        let mut verdicts = lacks_replica.health_info().verdicts();
+        let mut verdicts = verdicts(&lacks_replica);
         let warning = "health_shard_without_replica:warning,A master has no reachable replica\r\n";
         assert_eq!(lines(&verdicts), warning);
-        verdicts.merge(refuses.health_info().verdicts());
+        verdicts.merge(super::verdicts(&refuses));
         let both = lines(&verdicts);
         assert!(both.starts_with("health_too_few_replicas:critical,") && both.ends_with(warning), "{both}");
     }

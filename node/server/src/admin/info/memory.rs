@@ -13,6 +13,7 @@ use crate::defrag::info::add_waste;
 use crate::eviction::used_memory;
 use crate::process::resident::Resident;
 use crate::telemetry::{Fields, Value};
+use crate::{cluster_node, eviction};
 
 /// Memory use of a core by purpose, in bytes. It is measured before a reply is built, so it does not include that.
 pub struct Memory {
@@ -57,23 +58,23 @@ impl Memory {
     /// merged with those of the siblings.
     pub fn measure(core: &Core, running: Option<&Client>, of_process: bool) -> Memory {
         let (env, process) = (&core.env, core.env.process());
-        let (clients, used) = (ClientTotals::of(&core.inspector(), running), used_memory(env));
-        let (backlog, replicas) = core.replication_info().backlog_memory();
+        let (clients, used) = (ClientTotals::of(core, running), used_memory(env));
+        let (backlog, replicas) = core.replication.memory_of_backlogs(&core.env);
         let share = match of_process || process.core_count() == 1 {
             true => Share { part: 1, whole: process.core_count() as u64 },
             false => Share { part: used, whole: used + process.memory().used_by_siblings(env.index()) },
         };
         Memory {
             used,
-            peak: core.telemetry_info().peak_memory(used),
-            startup: core.eviction_info().startup_memory(),
-            tables: core.keyspace_info().table_memory(),
+            peak: core.telemetry.peak_memory(used),
+            startup: core.eviction.startup_memory(),
+            tables: core.data.table_memory(),
             clients,
             backlog,
             replicas,
-            links: core.cluster_info().link_memory(),
-            aof: core.storage_info().aof_memory(),
-            scripts: core.scripts_info().usage(),
+            links: cluster_node::info::link_memory(&core.cluster),
+            aof: core.aof.buffered(),
+            scripts: core.scripting.usage(),
             resident_memory: LazyCell::new(|| Resident::read().map(|resident| resident.total)),
             share,
         }
@@ -94,8 +95,8 @@ impl Memory {
         fields.sum("used_memory_dataset_perc", self.dataset_percent());
         fields.first("total_system_memory", system_memory());
         fields.first("total_system_memory_human", system_memory().map(Value::Size));
-        core.scripts_info().add_memory(fields);
-        core.eviction_info().add_limit(fields);
+        core.scripting.add_memory(fields);
+        eviction::info::add_limit(&core.env, fields);
         add_waste(&core.env, fields);
         fields.sum("mem_fragmentation_ratio", self.fragmentation());
         fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
@@ -108,8 +109,8 @@ impl Memory {
         fields.sum("mem_aof_buffer", self.aof);
         fields.first("mem_allocator", "mimalloc");
         fields.sum("mem_overhead_db_hashtable_rehashing", 0);
-        core.telemetry_info().add_defrag_effort(fields);
-        core.keyspace_info().add_lazy_free(fields);
+        core.telemetry.add_defrag_effort(fields);
+        core.data.add_lazy_free(fields);
     }
 
     /// The fields of MEMORY STATS, except the map `db.0`. `keys` is the number of keys.

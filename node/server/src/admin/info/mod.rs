@@ -30,6 +30,7 @@ use crate::replication::info::ReplicaLines;
 use crate::telemetry::Fields;
 use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
 use crate::telemetry::stats::{ByCommand, merge_commands};
+use crate::{client, cluster_node, process, replication, storage};
 
 /// A section of INFO.
 #[derive(Clone, Copy)]
@@ -163,32 +164,33 @@ impl Section {
     fn collect(self, core: &Core, memory: &Memory, for_ingress: bool) -> Vec<Part> {
         let mut fields = Fields::default();
         match self {
-            Section::Server => core.server_info().add_server(for_ingress, &mut fields),
-            Section::Tls => core.tls_info().add_tls(&mut fields),
+            Section::Server => process::info::add_server(core, for_ingress, &mut fields),
+            Section::Tls => core.tls.add_tls(&mut fields),
             Section::Clients => add_clients(core, &memory.clients, &mut fields),
             Section::Memory => memory.add_section(core, &mut fields),
-            Section::Persistence => core.storage_info().add_persistence(&mut fields),
+            Section::Persistence => storage::info::add_persistence(core, &mut fields),
             Section::Stats => add_stats(core, &mut fields),
             Section::Replication => {
-                let replication = core.replication_info();
-                let report = replication.report(for_ingress);
+                let report = replication::info::role_report(core, for_ingress);
                 let is_complete = report.is_complete();
-                let (role, replicas, stream) = replication.section(report);
+                let (role, replicas, stream) = replication::info::section(&core.env, report);
                 let parts = [Part::Fields(role), Part::Replicas(replicas), Part::Fields(stream)];
                 return Vec::from(
                     parts.map(|part| if is_complete { Part::Complete(Box::new(part)) } else { part }),
                 );
             }
-            Section::Cpu => core.telemetry_info().add_cpu(&mut fields),
+            Section::Cpu => core.telemetry.add_cpu(&mut fields),
             Section::Modules => {}
-            Section::Commandstats => return vec![Part::Commands(core.telemetry_info().commands())],
-            Section::Errorstats => return vec![Part::Errors(core.telemetry_info().errors())],
-            Section::Latencystats => return vec![Part::Latencies(core.telemetry_info().latencies())],
-            Section::Cluster => core.cluster_info().add_cluster(for_ingress, &mut fields),
-            Section::Health => return vec![Part::Verdicts(core.health_info().verdicts())],
-            Section::Keyspace => return vec![Part::Databases(core.keyspace_info().databases())],
-            Section::Keysizes => return vec![Part::KeySizes(core.keyspace_info().key_sizes())],
-            Section::Debug => core.telemetry_info().add_debug(&mut fields),
+            Section::Commandstats => return vec![Part::Commands(core.telemetry.commands())],
+            Section::Errorstats => return vec![Part::Errors(core.telemetry.errors())],
+            Section::Latencystats => return vec![Part::Latencies(core.telemetry.latencies(&core.env))],
+            Section::Cluster => cluster_node::info::add_cluster(&core.env, for_ingress, &mut fields),
+            Section::Health => return vec![Part::Verdicts(health::verdicts(core))],
+            Section::Keyspace => {
+                return vec![Part::Databases(core.data.database_sizes(&core.env, &core.cluster))];
+            }
+            Section::Keysizes => return vec![Part::KeySizes(core.data.key_sizes(&core.env, &core.cluster))],
+            Section::Debug => core.telemetry.add_debug(&mut fields),
         }
         vec![Part::Fields(fields)]
     }
@@ -196,33 +198,32 @@ impl Section {
 
 /// Section Clients, in the order of Redis.
 fn add_clients(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
-    core.client_info().add_connected(totals, fields);
-    core.cluster_info().add_connections(fields);
-    core.client_info().add_usage(totals, fields);
-    core.tracking_info().add_clients(fields);
-    core.pubsub_info().add_clients(fields);
-    core.keyspace_info().add_watching_clients(fields);
-    core.blocking_info().add_timeouts(fields);
-    core.keyspace_info().add_watched_keys(fields);
-    core.blocking_info().add_keys(fields);
+    client::info::add_connected(totals, fields);
+    cluster_node::info::add_connections(&core.cluster, fields);
+    client::info::add_usage(core, totals, fields);
+    core.tracking.add_clients(fields);
+    core.pubsub.add_clients(fields);
+    core.watch.add_watching_clients(fields);
+    core.blocked.add_timeouts(fields);
+    core.watch.add_watched_keys(fields);
+    core.blocked.add_keys(fields);
 }
 
 /// Section Stats, in the order of Redis.
 fn add_stats(core: &Core, fields: &mut Fields) {
-    let telemetry = core.telemetry_info();
-    telemetry.add_traffic(fields);
-    core.replication_info().add_syncs(fields);
-    telemetry.add_removals(fields);
-    core.scripts_info().add_evicted(fields);
-    core.eviction_info().add_exceeded_time(fields);
-    telemetry.add_lookups(fields);
-    core.pubsub_info().add_channels(fields);
+    core.telemetry.add_traffic(fields);
+    core.replication.add_syncs(&core.env, fields);
+    core.telemetry.add_removals(fields);
+    core.scripting.add_evicted(fields);
+    core.eviction.add_exceeded_time(&core.telemetry, fields);
+    core.telemetry.add_lookups(fields);
+    core.pubsub.add_channels(fields);
     fields.zeros(&["latest_fork_usec", "total_forks"]);
-    core.migration_info().add_sockets(fields);
+    core.migration.add_sockets(fields);
     fields.zeros(&["slave_expires_tracked_keys"]);
-    telemetry.add_defrag(fields);
-    core.tracking_info().add_table(fields);
-    telemetry.add_activity(fields);
+    core.telemetry.add_defrag(fields);
+    core.tracking.add_table(fields);
+    core.telemetry.add_activity(fields);
 }
 
 impl Part {

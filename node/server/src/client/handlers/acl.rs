@@ -97,7 +97,7 @@ pub fn deluser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// ACL GETUSER name
 pub fn getuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let reply = &mut call.client.reply;
-    let Some(user) = core.authorizer().access().users.get(call.args[2]) else {
+    let Some(user) = core.access.users.get(call.args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -144,7 +144,7 @@ pub fn users(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
-    let (reply, users) = (&mut call.client.reply, core.authorizer().access().users.iter());
+    let (reply, users) = (&mut call.client.reply, core.access.users.iter());
     reply.array(users.len());
     users.for_each(|user| reply.bulk(&text(user)));
     Ok(())
@@ -246,7 +246,7 @@ pub fn is_log_reset(args: &Args<'_>) -> bool {
 
 /// ACL LOG RESET
 pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.authorizer().access().log.clear();
+    core.access.log.clear();
     call.client.reply.ok();
     Ok(())
 }
@@ -254,7 +254,7 @@ pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// All entries of this core's log, for ACL LOG [count].
 pub fn log_entries(core: &Core, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     log_count(args)?;
-    Ok(core.inspector().access().log.entries().cloned().collect())
+    Ok(core.access.log.entries().cloned().collect())
 }
 
 fn log_count(args: &Args<'_>) -> Result<usize, Error> {
@@ -310,7 +310,7 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = core.authorizer().access().users.get(name).cloned();
+    let user = core.access.users.get(name).cloned();
     let user = &user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut command = table::find(args[0]).ok_or_else(unknown)?;

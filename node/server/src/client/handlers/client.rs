@@ -3,19 +3,16 @@
 use commands::{Args, CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 
-use crate::blocking::{self, BlockedClients};
-use crate::client::Clients;
+use crate::blocking::{self};
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::handlers::connection;
-use crate::client::handlers::describe::Inspector;
 use crate::client::handlers::filter::Filter;
+use crate::client::handlers::{connection, describe};
 use crate::client::options::ReplyMode;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
-use crate::replication::Replication;
 use crate::replication::process::Shared;
 
 const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
@@ -32,7 +29,7 @@ pub fn id(call: &mut Call<'_>) -> CommandResult {
 
 /// CLIENT INFO
 pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let line = core.inspector().describe(call.client) + "\n";
+    let line = describe::describe(core, call.client) + "\n";
     call.client.reply.verbatim("txt", &line);
     Ok(())
 }
@@ -40,11 +37,10 @@ pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// The lines of CLIENT LIST [filter value ...] for this core, with client IDs. `running` is the calling client,
 /// which is not in the core's list while its command runs.
 pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<Vec<(u64, String)>, Error> {
-    let inspector = core.inspector();
-    let filter = Filter::parse(&inspector, args)?;
+    let filter = Filter::parse(core, args)?;
     let running = running.filter(|_| filter.skips_caller != Some(true));
-    let clients = inspector.clients().iter().chain(running).filter(|client| filter.matches(client));
-    Ok(clients.map(|client| (client.id, inspector.describe(client))).collect())
+    let clients = core.clients.iter().chain(running).filter(|client| filter.matches(client));
+    Ok(clients.map(|client| (client.id, describe::describe(core, client))).collect())
 }
 
 /// Writes the reply of CLIENT LIST, the oldest connection first.
@@ -55,9 +51,9 @@ pub fn write_list(lines: &[(u64, String)], reply: &mut Reply) {
     reply.verbatim("txt", &text);
 }
 
-fn kill_filter<'a>(inspector: &'a Inspector<'a>, args: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
+fn kill_filter<'a>(core: &'a Core, args: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
     let by_address = [args[0], args[1], b"addr", args[2], b"skipme", b"no"];
-    Filter::parse(inspector, if args.len() == 3 { &by_address } else { args })
+    Filter::parse(core, if args.len() == 3 { &by_address } else { args })
 }
 
 /// Closes `client` if a CLIENT KILL has named it while it was waiting for another core's transaction.
@@ -65,7 +61,7 @@ fn kill_filter<'a>(inspector: &'a Inspector<'a>, args: &[&'a [u8]]) -> Result<Fi
 pub fn apply_missed_kills(core: &mut Core, client: &mut Client) {
     while let Some(words) = core.clients.missed_kills.pop() {
         let words = Vec::from_iter(words.iter().map(Vec::as_slice));
-        if kill_filter(&core.inspector(), &words).is_ok_and(|filter| filter.matches(client)) {
+        if kill_filter(core, &words).is_ok_and(|filter| filter.matches(client)) {
             client.shut();
         }
     }
@@ -75,9 +71,8 @@ pub fn apply_missed_kills(core: &mut Core, client: &mut Client) {
 pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let old_form = args.len() == 3;
-    let inspector = core.inspector();
-    let filter = kill_filter(&inspector, args)?;
-    let others = inspector.clients().iter().filter(|client| filter.matches(client));
+    let filter = kill_filter(core, args)?;
+    let others = core.clients.iter().filter(|client| filter.matches(client));
     let others: Vec<u32> = others.map(Client::index).collect();
     let kills_caller =
         filter.skips_caller == Some(false) && !call.client.is_internal() && filter.matches(call.client);
@@ -247,7 +242,7 @@ pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         _ => return Err(Error::new("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let id = call.args.integer(2)?;
-    let waiting = core.wait_finder().unblockable(id);
+    let waiting = unblockable(core, id);
     if let Some(session) = waiting {
         let awaits_sibling =
             core.clients.of_mut(session).is_some_and(|client| client.unblock_at_sibling(with_error));
@@ -260,22 +255,10 @@ pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-view! {
-    /// Finds out what a client waits for.
-    pub struct WaitFinder<'a> {
-        clients: &'a Clients,
-        blocked: &'a BlockedClients,
-        replication: &'a Replication,
-    }
-    pub fn wait_finder(&self);
-}
-
-impl WaitFinder<'_> {
-    /// The session of the client with this ID, if CLIENT UNBLOCK can end its wait.
-    fn unblockable(&self, id: i64) -> Option<SessionId> {
-        let client = self.clients.iter().find(|client| client.id() as i64 == id)?;
-        let session = client.session();
-        let may_end = || self.replication.waits().holds(session) || self.blocked.can_unblock(session);
-        (client.is_blocked() && may_end() || client.awaits_sibling()).then_some(session)
-    }
+/// The session of the client with this ID, if CLIENT UNBLOCK can end its wait.
+fn unblockable(core: &Core, id: i64) -> Option<SessionId> {
+    let client = core.clients.iter().find(|client| client.id() as i64 == id)?;
+    let session = client.session();
+    let may_end = || core.replication.waits().holds(session) || core.blocked.can_unblock(session);
+    (client.is_blocked() && may_end() || client.awaits_sibling()).then_some(session)
 }

@@ -3,7 +3,7 @@
 
 use acl::Password;
 use base::NodeId;
-use cluster::{Cluster, REDIS_NODE};
+use cluster::REDIS_NODE;
 use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
@@ -11,7 +11,6 @@ use crate::client::call::Call;
 use crate::client::permissions;
 use crate::core::Core;
 use crate::process::REDIS_VERSION;
-use crate::process::env::Env;
 use crate::replication::process::first_replica_core;
 
 const WRONG_PASSWORD: Error = Error::new("WRONGPASS invalid username-password pair or user is disabled.");
@@ -36,7 +35,7 @@ const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode"
 pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
     let (user, password) = match args.len() {
-        2 if core.authorizer().access().users().default_user().needs_no_password() => {
+        2 if core.access.users().default_user().needs_no_password() => {
             return Err(NO_PASSWORD_SET);
         }
         2 => (acl::DEFAULT, args[1]),
@@ -44,7 +43,7 @@ pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         _ => return Err(error::SYNTAX),
     };
     let is_secret = |secret: &NodeId| Password::of(secret.as_bytes()).matches(&Password::of(password));
-    let secrets = || core.greeter().cluster.redis_secrets();
+    let secrets = || core.cluster.redis_secrets();
     match user == REDIS_NODE.as_bytes() && secrets().any(is_secret) {
         true => permissions::log_in_node(core, call.client, user),
         false => log_in(core, call, user, password)?,
@@ -56,15 +55,6 @@ pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 fn log_in(core: &mut Core, call: &mut Call<'_>, user: &[u8], password: &[u8]) -> CommandResult {
     let right = permissions::log_in(core, call.client, call.args, user, password);
     if right { Ok(()) } else { Err(WRONG_PASSWORD) }
-}
-
-view! {
-    /// What HELLO tells about the server.
-    pub struct Greeter<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-    }
-    pub fn greeter(&self);
 }
 
 /// The options of HELLO. `name` is an argument index.
@@ -109,7 +99,7 @@ pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         call.client.options.name = args.to_bytes(index);
     }
     call.client.reply.proto = proto;
-    let Greeter { env, cluster } = core.greeter();
+    let Core { env, cluster, .. } = &*core;
     let is_replica = match call.client.is_ingress() {
         true => first_replica_core(cluster).is_some() || env.config().master_address().is_some(),
         false => cluster.myself().is_replica(),

@@ -6,7 +6,8 @@ use commands::{Args, Error, error};
 use resp::parse_integer;
 
 use crate::client::connection::{Client, Role};
-use crate::client::handlers::describe::Inspector;
+use crate::client::handlers::describe;
+use crate::core::Core;
 
 /// The letters of the field `flags` in Valkey.
 const FLAGS: &[u8] = b"OSMPxbtRBdcuAUreTIiEN";
@@ -24,7 +25,7 @@ pub struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// Parses the arguments after the subcommand. Most filters have an opposite that begins with `NOT-`. A client has
     /// only one value for most, so the last one that is given counts. All IDs count.
-    pub fn parse(inspector: &'a Inspector<'a>, words: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
+    pub fn parse(core: &'a Core, words: &[&'a [u8]]) -> Result<Filter<'a>, Error> {
         let args = Args::new(words);
         let (mut filter, mut at) = (Filter { tests: Vec::new(), skips_caller: None }, 2);
         let mut wanted_ids = HashSet::new();
@@ -55,7 +56,7 @@ impl<'a> Filter<'a> {
                     Box::new(move |client| ids.contains(&(client.id as i64)))
                 }
                 "maxage" | "idle" if !wanted => return Err(error::SYNTAX),
-                _ => test(inspector, name, value)?,
+                _ => test(core, name, value)?,
             };
             if wanted && !matches!(name, "flags" | "capa" | "maxage" | "idle") {
                 filter.tests.retain(|(earlier, _)| *earlier != word);
@@ -78,7 +79,7 @@ impl<'a> Filter<'a> {
 }
 
 /// The filter `name`, which has one value.
-fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result<Test<'a>, Error> {
+fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Error> {
     let shown = String::from_utf8_lossy(value);
     let number = |name: &str| {
         parse_integer(value)
@@ -98,12 +99,12 @@ fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result
         "name" => Box::new(move |client| client.options.name == value),
         "lib-name" => Box::new(move |client| client.options.lib_name == value),
         "lib-ver" => Box::new(move |client| client.options.lib_version == value),
-        "user" if inspector.access().users.get(value).is_some() => {
+        "user" if core.access.users.get(value).is_some() => {
             Box::new(move |client| client.user().name() == value)
         }
         "user" => return Err(Error::text(format!("ERR No such user '{shown}'"))),
         "flags" if consists_of(FLAGS) => {
-            Box::new(move |client| consists_of(inspector.flags(client).as_bytes()))
+            Box::new(move |client| consists_of(describe::flags(core, client).as_bytes()))
         }
         "capa" if consists_of(b"r") => Box::new(move |client| client.options.redirects || value.is_empty()),
         "flags" | "capa" => {
@@ -118,7 +119,7 @@ fn test<'a>(inspector: &'a Inspector<'a>, name: &str, value: &'a [u8]) -> Result
             let seconds =
                 seconds.ok_or_else(|| Error::text(format!("ERR {name} should be greater than 0")))?;
             let (until_ms, is_idle) =
-                (inspector.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
+                (core.env.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| {
                 until_ms >= if is_idle { client.idle_since_ms() } else { client.activity.created_ms }
             })

@@ -19,12 +19,14 @@ use runtime::log::{verbose, warning};
 use runtime::ring::{ClientRing, Completion, Op, Token};
 use socket2::SockRef;
 
+use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
-use crate::client::sockets::Admitter;
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::descriptors;
+use crate::process::env::Env;
 use crate::process::listen::addresses;
 use crate::process::listeners::{Listener, ListenerKind, Listeners};
 use crate::tls::session::TlsSession;
@@ -87,7 +89,7 @@ impl Acceptor {
     }
 
     /// Handles a completed accept.
-    pub fn accepted(&mut self, mut admitter: Admitter<'_>, ring: &mut ClientRing, completion: &Completion) {
+    pub fn accepted(&mut self, core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
         let number = completion.token.index;
         let Some(listener) = self.armed.get(&number) else { return };
         match completion.result {
@@ -95,7 +97,7 @@ impl Acceptor {
                 // SAFETY: the kernel has just created this descriptor for us, and nothing else owns it.
                 let socket = unsafe { OwnedFd::from_raw_fd(socket) };
                 self.is_failing = false;
-                admitter.admit_or_pass(listener, socket, &mut self.turn);
+                admit_or_pass(core, listener, socket, &mut self.turn);
             }
             // The listener was shut down.
             error if error == -libc::EINVAL => {
@@ -129,69 +131,68 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
     ring.accept(Token::of(Op::Accept, number), listener.socket().as_raw_fd());
 }
 
-impl Admitter<'_> {
-    fn admit_or_pass(&mut self, listener: &Listener, socket: OwnedFd, turn: &mut u16) {
-        let (kind, needs_tls) = (listener.kind(self.env), listener.needs_tls(self.env.config()));
-        let sibling = if kind == ListenerKind::UnixIngress {
-            *turn = (*turn + 1) % self.mesh.cores() as u16;
-            Some(*turn).filter(|core| *core != self.env.index())
-        } else {
-            self.better_core(kind, &socket).inspect(|_| probe::mark(Mark::ConnectionFollowsItsCpu))
+fn admit_or_pass(core: &mut Core, listener: &Listener, socket: OwnedFd, turn: &mut u16) {
+    let (kind, needs_tls) = (listener.kind(&core.env), listener.needs_tls(core.env.config()));
+    let sibling = if kind == ListenerKind::UnixIngress {
+        *turn = (*turn + 1) % core.mesh.cores() as u16;
+        Some(*turn).filter(|core_index| *core_index != core.env.index())
+    } else {
+        better_core(&core.env, &core.clients, kind, &socket)
+            .inspect(|_| probe::mark(Mark::ConnectionFollowsItsCpu))
+    };
+    match sibling {
+        Some(core_index) => {
+            core.mesh
+                .send(core_index, SizedMessage::with_size(Message::Connection(socket, kind, needs_tls), 0));
+        }
+        None => admit(core, kind, needs_tls, socket),
+    }
+}
+
+/// The sibling that should have a new connection.
+fn better_core(env: &Env, clients: &Clients, kind: ListenerKind, socket: &OwnedFd) -> Option<u16> {
+    let (process, config, own_cpu) = (env.process(), env.config(), env.location().cpu()?);
+    (kind == ListenerKind::Ingress && config.ringmaster.ingress_move_clients).then_some(())?;
+    // A local client processes its packets itself, on whichever CPU it runs.
+    let cpu = incoming_cpu(socket).filter(|cpu| *cpu != own_cpu && addresses(socket, kind).2)?;
+    let core = process.cores().iter().position(|core| core.cpu() == Some(cpu))? as u16;
+    let most = config.limits.maxclients as usize;
+    process.client_moves().reserve_if_even(core, clients.count(), most).then_some(core)
+}
+
+/// Makes a client of a new connection, which this core or a sibling has accepted.
+pub fn admit(core: &mut Core, kind: ListenerKind, needs_tls: bool, socket: OwnedFd) {
+    let config = core.env.config();
+    let (peer, local, is_remote) = addresses(&socket, kind);
+    if core.clients.count() >= config.limits.maxclients as usize
+        || !descriptors::has_room(core.env.process().core_count(), core.cluster.nodes().count())
+    {
+        core.telemetry.count_rejected_connection();
+        return reject(&socket, TOO_MANY);
+    }
+    let user = core.access.users().default_user();
+    if is_remote && config.network.protected_mode && user.needs_no_password() {
+        core.telemetry.count_rejected_connection();
+        return reject(&socket, DENIED);
+    }
+    core.telemetry.count_connection();
+    if is_remote {
+        let own_cpu = core.env.location().cpu();
+        core.telemetry.count_remote_connection(own_cpu.is_some() && incoming_cpu(&socket) == own_cpu);
+    }
+    verbose!("Accepted {peer}");
+    let endpoint = Endpoint::new(socket, kind, &peer, &local);
+    let mut client = Client::new(endpoint, core.access.default_login(), core.env.now_ms());
+    if needs_tls {
+        let Some(secure) = core.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
+            return;
         };
-        match sibling {
-            Some(core) => {
-                self.mesh
-                    .send(core, SizedMessage::with_size(Message::Connection(socket, kind, needs_tls), 0));
-            }
-            None => self.admit(kind, needs_tls, socket),
-        }
+        client.endpoint.secure = Some(Box::new(secure));
+        client.endpoint.tls = true;
     }
-
-    /// The sibling that should have a new connection.
-    fn better_core(&self, kind: ListenerKind, socket: &OwnedFd) -> Option<u16> {
-        let (process, config, own_cpu) = (self.env.process(), self.env.config(), self.env.location().cpu()?);
-        (kind == ListenerKind::Ingress && config.ringmaster.ingress_move_clients).then_some(())?;
-        // A local client processes its packets itself, on whichever CPU it runs.
-        let cpu = incoming_cpu(socket).filter(|cpu| *cpu != own_cpu && addresses(socket, kind).2)?;
-        let core = process.cores().iter().position(|core| core.cpu() == Some(cpu))? as u16;
-        let most = config.limits.maxclients as usize;
-        process.client_moves().reserve_if_even(core, self.clients.count(), most).then_some(core)
-    }
-
-    /// Makes a client of a new connection, which this core or a sibling has accepted.
-    pub fn admit(&mut self, kind: ListenerKind, needs_tls: bool, socket: OwnedFd) {
-        let config = self.env.config();
-        let (peer, local, is_remote) = addresses(&socket, kind);
-        if self.clients.count() >= config.limits.maxclients as usize
-            || !descriptors::has_room(self.env.process().core_count(), self.cluster.nodes().count())
-        {
-            self.telemetry.count_rejected_connection();
-            return reject(&socket, TOO_MANY);
-        }
-        let user = self.access.users().default_user();
-        if is_remote && config.network.protected_mode && user.needs_no_password() {
-            self.telemetry.count_rejected_connection();
-            return reject(&socket, DENIED);
-        }
-        self.telemetry.count_connection();
-        if is_remote {
-            let own_cpu = self.env.location().cpu();
-            self.telemetry.count_remote_connection(own_cpu.is_some() && incoming_cpu(&socket) == own_cpu);
-        }
-        verbose!("Accepted {peer}");
-        let endpoint = Endpoint::new(socket, kind, &peer, &local);
-        let mut client = Client::new(endpoint, self.access.default_login(), self.env.now_ms());
-        if needs_tls {
-            let Some(secure) = self.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
-                return;
-            };
-            client.endpoint.secure = Some(Box::new(secure));
-            client.endpoint.tls = true;
-        }
-        let index = self.clients.table.insert(Box::new(client));
-        self.clients.start_receiving(index);
-        self.env.process().client_moves().set_clients(self.env.index(), self.clients.count());
-    }
+    let index = core.clients.table.insert(Box::new(client));
+    core.clients.start_receiving(index);
+    core.env.process().client_moves().set_clients(core.env.index(), core.clients.count());
 }
 
 /// The CPU that has processed the last packet of a connection (`SO_INCOMING_CPU`).

@@ -28,7 +28,7 @@ pub(super) fn receive_encrypted(
         return run_encrypted(core, client, secure, data);
     }
     if secure.kept_len() == 0 {
-        core.sockets().clients.handshakes.push_back(client.session());
+        core.clients.handshakes.push_back(client.session());
     }
     secure.keep(data);
     let is_too_much = secure.kept_len() > KEPT_MAX;
@@ -41,7 +41,7 @@ pub(super) fn receive_encrypted(
 /// Handles the bytes that were kept for a client, if there are any.
 pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
     if let Some(mut secure) = client.endpoint.secure.take_if(|secure| secure.kept_len() > 0) {
-        core.sockets().clients.ensure_reply_buffer(client);
+        core.clients.ensure_reply_buffer(client);
         let kept = secure.take_kept();
         run_encrypted(core, client, secure, &kept);
     }
@@ -51,9 +51,9 @@ pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
 #[inline]
 pub fn continue_handshakes(core: &mut Core) {
     let mut start = None;
-    while let Some(session) = core.sockets().clients.handshakes.pop_front() {
+    while let Some(session) = core.clients.handshakes.pop_front() {
         let start = *start.get_or_insert_with(TscInstant::now);
-        let Some(mut client) = core.sockets().clients.take(session) else { continue };
+        let Some(mut client) = core.clients.take(session) else { continue };
         if !client.is_closed() {
             run_kept(core, &mut client);
         }

@@ -4,9 +4,10 @@ use base::probe::{self, Mark};
 use runtime::log::verbose;
 use runtime::ring::{ClientRing, Completion, Op};
 
+use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::sockets::handshakes::{receive_encrypted, run_kept};
-use crate::client::sockets::{Sockets, put_back};
+use crate::client::sockets::put_back;
 use crate::core::Core;
 use crate::tls::session::TlsSession;
 
@@ -14,7 +15,7 @@ use crate::tls::session::TlsSession;
 #[inline]
 pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
     let token = completion.token;
-    let Sockets { clients, telemetry, .. } = core.sockets();
+    let Core { clients, telemetry, .. } = core;
     let Some(mut client) = clients.table.take(token.index, token.generation) else {
         return ring.release(completion);
     };
@@ -72,12 +73,12 @@ pub(super) fn run_encrypted(core: &mut Core, client: &mut Client, mut secure: Bo
     }
 }
 
-impl Sockets<'_> {
+impl Clients {
     /// Starts to receive from connections that the core opened itself, that were paused, or that were put behind others.
     #[inline]
     pub fn start_receives(&mut self, ring: &mut ClientRing) {
-        while let Some(index) = self.clients.recv_rearm.pop() {
-            if let Some(client) = self.clients.get_mut(index) {
+        while let Some(index) = self.recv_rearm.pop() {
+            if let Some(client) = self.get_mut(index) {
                 client.start_receive(ring);
             }
         }

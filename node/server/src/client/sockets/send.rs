@@ -8,10 +8,11 @@ use commands::table::{MAY_REPLICATE, WRITE};
 use runtime::clock::TscInstant;
 use runtime::ring::{ClientRing, Completion, Op, Token};
 
+use crate::client::Clients;
 use crate::client::connection::{Client, Closing};
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::limits::{check_output, count_client};
-use crate::client::sockets::{Sockets, put_back};
+use crate::client::sockets::put_back;
 use crate::core::Core;
 use crate::mesh::frame;
 use crate::mesh::message::Message;
@@ -33,7 +34,7 @@ pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completi
         sent(core, ring, completion.token, completion.result);
     }
     while let Some(token) = ring.next_sent() {
-        let client = core.sockets().clients.table.peek(token.index, token.generation);
+        let client = core.clients.table.peek(token.index, token.generation);
         if let Some(bytes) = client.and_then(Client::sent_at_once) {
             sent(core, ring, token, bytes as i32);
         }
@@ -42,7 +43,7 @@ pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completi
 
 fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
     let now_ms = core.env.now_ms();
-    let Sockets { clients, telemetry, .. } = core.sockets();
+    let Core { clients, telemetry, .. } = core;
     let Some(mut client) = clients.table.take(token.index, token.generation) else { return };
     telemetry.count_write(result.max(0) as u64, client.is_replica());
     if let Some(buffer) = client.finish_send(result, ring, now_ms) {
@@ -57,7 +58,7 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
         put_back(core, client);
     } else {
         count_client(core, &mut client);
-        core.sockets().clients.put(client);
+        core.clients.put(client);
     }
 }
 
@@ -75,26 +76,25 @@ impl Flusher {
     /// [`HeldReplies`] must have set their marks for this iteration, which
     /// began at `start`. It `is_quiet` if nothing has arrived in it.
     pub fn flush(&mut self, core: &mut Core, ring: &mut ClientRing, start: TscInstant, is_quiet: bool) {
-        core.sockets().release_held_replies();
-        let mut queue = std::mem::take(&mut core.sockets().clients.flush_queue);
+        release_held_replies(core);
+        let mut queue = std::mem::take(&mut core.clients.flush_queue);
         for index in queue.drain(..) {
             self.flush_client(core, ring, index, start);
         }
-        core.limiter().evict_clients();
+        core.clients.evict_clients(&core.env, &mut core.telemetry);
         let now_ms = core.env.now_ms();
-        let mut sockets = core.sockets();
         // Clients may have been queued meanwhile.
-        queue.append(&mut sockets.clients.flush_queue);
-        sockets.clients.flush_queue = queue;
+        queue.append(&mut core.clients.flush_queue);
+        core.clients.flush_queue = queue;
         while let Some(&(index, since)) = self.delayed.front()
             && (is_quiet || since.elapsed_ns() >= DELAY_NS)
         {
             self.delayed.pop_front();
-            if let Some(client) = sockets.clients.get_mut(index) {
-                client.send_or_hold(sockets.held_replies, ring, now_ms);
+            if let Some(client) = core.clients.get_mut(index) {
+                client.send_or_hold(&mut core.held_replies, ring, now_ms);
             }
         }
-        sockets.flush_mesh(ring);
+        flush_mesh(core, ring);
         while let Some(index) = self.closed.pop_first() {
             core.free_client(index);
         }
@@ -107,7 +107,7 @@ impl Flusher {
 
     #[inline]
     fn flush_client(&mut self, core: &mut Core, ring: &mut ClientRing, index: u32, start: TscInstant) {
-        let clients = core.sockets().clients;
+        let clients = &mut core.clients;
         let Some(client) = clients.get_mut(index) else { return };
         let is_replica = client.is_replica();
         // It was queued after waiting clients were resumed, and its requests may have been waiting for that.
@@ -119,7 +119,7 @@ impl Flusher {
             core.refill_replica(index);
         }
         let now_ms = core.env.now_ms();
-        let Sockets { clients, held_replies, scheduler, .. } = core.sockets();
+        let Core { clients, held_replies, scheduler, .. } = core;
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {
             if client.has_to_send() {
@@ -168,63 +168,57 @@ impl Client {
     }
 }
 
-impl Sockets<'_> {
-    /// Gives back the held replies that may leave now.
-    #[inline]
-    fn release_held_replies(&mut self) {
-        self.held_replies.release(self.mesh, |index, replies| {
-            let client = self.clients.get_mut(index).expect("no command runs at the end of an iteration");
-            client.take_back(replies);
-            self.clients.queue_flush(index);
-        });
-    }
-
-    /// Sends the messages of this iteration to the siblings, with the replies that need not wait.
-    #[inline]
-    fn flush_mesh(&mut self, ring: &mut ClientRing) {
-        self.held_replies.hold_for_siblings(self.mesh);
-        self.mesh.flush(|sleeper| ring.wake(sleeper));
-    }
-
-    /// Closes the clients whose replies may tell of something that the replicas will not confirm. Those of the
-    /// `unfinished` sessions are still being written.
-    pub fn drop_unconfirmed_replies(&mut self, unfinished: &[SessionId]) {
-        probe::mark(Mark::UnconfirmedRepliesAreDropped);
-        let may_tell = |client: &&Client| {
-            (client.unsent() > 0 || client.has_reply_queue() || unfinished.contains(&client.session()))
-                && client.has_used_keys()
-                && !client.is_replica()
-                && !client.is_master()
-        };
-        let own: Vec<u32> = self.clients.iter().filter(may_tell).map(Client::index).collect();
-        own.into_iter().for_each(|index| self.clients.close(index));
-        let mut others: BTreeMap<u16, Vec<SessionId>> = BTreeMap::new();
-        for session in
-            unfinished.iter().filter(|session| self.mesh.siblings().any(|core| core == session.core))
-        {
-            others.entry(session.core).or_default().push(*session);
-        }
-        let mut collect = |core: u16, mut frames: &[u8]| {
-            while !frames.is_empty() {
-                let (index, generation, _) = frame::read_reply(&mut frames);
-                others.entry(core).or_default().push(SessionId { core, index, generation });
-            }
-        };
-        self.held_replies.each_of_siblings(Source::Replicas, &mut collect);
-        self.mesh.for_each_replies(|core, frames| collect(core, frames));
-        // The frames follow as usual, and find their clients closed.
-        for (core, sessions) in others {
-            self.mesh.send(core, || Message::CloseClients(sessions.clone()));
-        }
-        self.held_replies.pass_all(Source::Replicas);
-    }
-
+impl Clients {
     /// Tells TLS clients that the end of their connections is intended, at the end of the process.
     pub fn end_tls_sessions(&mut self) {
-        self.clients
-            .table
-            .iter_mut()
-            .filter(|client| client.endpoint.secure.is_some())
-            .for_each(Client::shut);
+        self.table.iter_mut().filter(|client| client.endpoint.secure.is_some()).for_each(Client::shut);
     }
+}
+
+/// Gives back the held replies that may leave now.
+#[inline]
+fn release_held_replies(core: &mut Core) {
+    core.held_replies.release(&mut core.mesh, |index, replies| {
+        let client = core.clients.get_mut(index).expect("no command runs at the end of an iteration");
+        client.take_back(replies);
+        core.clients.queue_flush(index);
+    });
+}
+
+/// Sends the messages of this iteration to the siblings, with the replies that need not wait.
+#[inline]
+fn flush_mesh(core: &mut Core, ring: &mut ClientRing) {
+    core.held_replies.hold_for_siblings(&mut core.mesh);
+    core.mesh.flush(|sleeper| ring.wake(sleeper));
+}
+
+/// Closes the clients whose replies may tell of something that the replicas will not confirm. Those of the
+/// `unfinished` sessions are still being written.
+pub fn drop_unconfirmed_replies(core: &mut Core, unfinished: &[SessionId]) {
+    probe::mark(Mark::UnconfirmedRepliesAreDropped);
+    let may_tell = |client: &&Client| {
+        (client.unsent() > 0 || client.has_reply_queue() || unfinished.contains(&client.session()))
+            && client.has_used_keys()
+            && !client.is_replica()
+            && !client.is_master()
+    };
+    let own: Vec<u32> = core.clients.iter().filter(may_tell).map(Client::index).collect();
+    own.into_iter().for_each(|index| core.clients.close(index));
+    let mut others: BTreeMap<u16, Vec<SessionId>> = BTreeMap::new();
+    for session in unfinished.iter().filter(|session| core.mesh.siblings().any(|core| core == session.core)) {
+        others.entry(session.core).or_default().push(*session);
+    }
+    let mut collect = |core: u16, mut frames: &[u8]| {
+        while !frames.is_empty() {
+            let (index, generation, _) = frame::read_reply(&mut frames);
+            others.entry(core).or_default().push(SessionId { core, index, generation });
+        }
+    };
+    core.held_replies.each_of_siblings(Source::Replicas, &mut collect);
+    core.mesh.for_each_replies(|core, frames| collect(core, frames));
+    // The frames follow as usual, and find their clients closed.
+    for (core_index, sessions) in others {
+        core.mesh.send(core_index, || Message::CloseClients(sessions.clone()));
+    }
+    core.held_replies.pass_all(Source::Replicas);
 }

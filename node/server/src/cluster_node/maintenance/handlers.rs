@@ -24,7 +24,7 @@ pub fn notifications(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(NEEDS_RESP3);
     }
     // A client of the ingress knows no slots and no nodes.
-    core.maintenance_notifier().switch(call.client.session(), on && !call.client.is_ingress());
+    core.maintenance.switch_notices(&core.cluster, call.client.session(), on && !call.client.is_ingress());
     call.client.reply_mut().ok();
     Ok(())
 }

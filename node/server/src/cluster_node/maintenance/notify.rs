@@ -20,13 +20,10 @@ use base::Slot;
 use cluster::{ClientTransport, Cluster, Node, NodeIndex, Owner, SlotSet};
 use resp::{Proto, Reply};
 
-use crate::client::Clients;
-use crate::client::push::Pusher;
 use crate::cluster_node::maintenance::Maintenance;
-use crate::process::env::Env;
+use crate::core::Core;
 use crate::process::random_u64;
 use crate::process::session::SessionId;
-use crate::telemetry::Telemetry;
 
 /// Time between checks of the slots, ms. A client may fetch the whole slot map for each SMIGRATED.
 const CHECK_MS: u64 = 1000;
@@ -93,72 +90,58 @@ impl Maintenance {
     }
 }
 
-view! {
-    /// Sends maintenance notifications to the clients that asked for them.
-    pub struct MaintenanceNotifier<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        maintenance: &'a mut Maintenance,
+impl Maintenance {
+    /// Turns the notifications for `session` on or off.
+    pub(super) fn switch_notices(&mut self, cluster: &Cluster, session: SessionId, on: bool) {
+        match on {
+            true => self.subscribe(session, cluster),
+            false => self.unsubscribe(session),
+        }
     }
-    pub fn maintenance_notifier(&mut self);
 }
 
-impl MaintenanceNotifier<'_> {
-    /// Turns the notifications for `session` on or off.
-    pub(super) fn switch(&mut self, session: SessionId, on: bool) {
-        match on {
-            true => self.maintenance.subscribe(session, self.cluster),
-            false => self.maintenance.unsubscribe(session),
-        }
+/// Tells that the pause of a manual failover begins or ends.
+pub fn notify_of_failover(core: &mut Core, begins: bool) {
+    if std::mem::replace(&mut core.maintenance.failing_over, begins) == begins {
+        return;
     }
-
-    /// Tells that the pause of a manual failover begins or ends.
-    pub fn notify_of_failover(&mut self, begins: bool) {
-        if std::mem::replace(&mut self.maintenance.failing_over, begins) == begins {
-            return;
+    let seconds = core.env.config().cluster.manual_failover_timeout.div_ceil(1000) as i64;
+    notify_of_maintenance(core, |cluster, _, push| {
+        if begins {
+            push.begin("FAILING_OVER", 2).integer(seconds);
+        } else {
+            push.begin("FAILED_OVER", 1);
         }
-        let seconds = self.env.config().cluster.manual_failover_timeout.div_ceil(1000) as i64;
-        self.notify_of_maintenance(|cluster, _, push| {
-            if begins {
-                push.begin("FAILING_OVER", 2).integer(seconds);
-            } else {
-                push.begin("FAILED_OVER", 1);
+        write_shards(cluster, &mut push.reply);
+    });
+}
+
+/// Tells what [`Maintenance::check_slots`] has found.
+pub fn notify_of_slot_moves(core: &mut Core, moves: SlotMoves) {
+    if let Some(slots) = moves.begun {
+        notify_of_maintenance(core, |_, _, push| push.begin("SMIGRATING", 1).bulk(slots.as_bytes()));
+    }
+    if let Some(moved) = moves.ended {
+        notify_of_maintenance(core, |cluster, transport, push| write_moves(cluster, &moved, transport, push));
+    }
+}
+
+/// Pushes what `write` writes for each client.
+fn notify_of_maintenance(core: &mut Core, write: impl Fn(&Cluster, ClientTransport, &mut Push)) {
+    let id = (random_u64() >> 12) as i64; // JavaScript's numbers have 53 bits.
+    for session in core.maintenance.clients.iter().copied() {
+        let mut push = Push { id, reply: Reply::new(Proto::Resp3) };
+        write(
+            &core.cluster,
+            core.clients.of(session).map(|client| client.transport()).unwrap_or_default(),
+            &mut push,
+        );
+        core.clients.push_to_client(&core.env, &mut core.telemetry, session, |reply| {
+            // After HELLO 2 the client would take it for a reply.
+            if reply.proto == Proto::Resp3 {
+                reply.append(&push.reply);
             }
-            write_shards(cluster, &mut push.reply);
         });
-    }
-
-    /// Tells what [`Maintenance::check_slots`] has found.
-    pub fn notify_of_slot_moves(&mut self, moves: SlotMoves) {
-        if let Some(slots) = moves.begun {
-            self.notify_of_maintenance(|_, _, push| push.begin("SMIGRATING", 1).bulk(slots.as_bytes()));
-        }
-        if let Some(moved) = moves.ended {
-            self.notify_of_maintenance(|cluster, transport, push| {
-                write_moves(cluster, &moved, transport, push)
-            });
-        }
-    }
-
-    /// Pushes what `write` writes for each client.
-    fn notify_of_maintenance(&mut self, write: impl Fn(&Cluster, ClientTransport, &mut Push)) {
-        let id = (random_u64() >> 12) as i64; // JavaScript's numbers have 53 bits.
-        for session in self.maintenance.clients.iter().copied() {
-            let mut push = Push { id, reply: Reply::new(Proto::Resp3) };
-            write(
-                self.cluster,
-                self.clients.of(session).map(|client| client.transport()).unwrap_or_default(),
-                &mut push,
-            );
-            Pusher::new(self.env, self.telemetry, self.clients).push_to_client(session, |reply| {
-                // After HELLO 2 the client would take it for a reply.
-                if reply.proto == Proto::Resp3 {
-                    reply.append(&push.reply);
-                }
-            });
-        }
     }
 }
 

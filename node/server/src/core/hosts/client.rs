@@ -4,6 +4,8 @@ use acl::User;
 use config::BufferLimit;
 
 use crate::client::connection::Client;
+use crate::client::handlers::describe;
+use crate::client::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::replication;
 
@@ -13,17 +15,17 @@ const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;
 impl Core {
     /// Its line in CLIENT LIST.
     pub fn describe_client(&self, client: &Client) -> String {
-        self.inspector().describe(client)
+        describe::describe(self, client)
     }
 
     /// Its approximate memory in bytes, with its watched keys, its subscriptions and its prefixes for tracking.
     pub fn client_memory(&self, client: &Client) -> usize {
-        self.inspector().memory(client)
+        memory_of(self, client)
     }
 
     /// Whether `user` may read all channels to which it has subscribed.
     pub fn allows_subscriptions(&self, client: &Client, user: &User) -> bool {
-        self.inspector().allows_subscriptions(client, user)
+        describe::allows_subscriptions(self, client, user)
     }
 
     /// The bytes of the stream that the replica at `index` has yet to get, and their limit.
@@ -33,7 +35,7 @@ impl Core {
 
     /// Puts the next part of the stream into the output of that replica, once everything before it was sent.
     pub fn refill_replica(&mut self, index: u32) {
-        self.replica_feed().fill_replica(index);
+        replication::fill_replica(self, index);
     }
 
     /// A send to that replica has completed.

@@ -7,7 +7,7 @@ use resp::Reply;
 use crate::cluster_node::handlers::finish_set_slot;
 use crate::core::Core;
 use crate::process::session::SessionId;
-use crate::{migration, replication, scripts};
+use crate::{ingress, migration, replication, scripts};
 
 impl Core {
     /// Gives `slot` with its keys to the sibling `to`.
@@ -32,7 +32,7 @@ impl Core {
 
     /// Sends this core's part of a reply to the core that has the client's connection.
     pub fn answer_wait_part(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
-        self.answerer().answer(session, reply_seq, reply);
+        ingress::answer(self, session, reply_seq, reply);
     }
 
     /// Runs a suspended script that was killed until it has ended.

@@ -14,7 +14,7 @@ use crate::ingress::follow;
 use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::replication::process::{Address, FailoverPlan};
 use crate::storage::StagedPart;
-use crate::{blocking, migration, replication, storage};
+use crate::{blocking, migration, prefetch, replication, storage};
 
 const ROLE_CHANGED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
@@ -91,9 +91,11 @@ impl Core {
     /// Loads the memory of the keys of these commands into the CPU cache.
     #[inline]
     pub fn prefetch_commands<'a>(&self, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
-        let (prefetcher, mut batch) = (self.prefetcher(), PrefetchBatch::default());
-        keys.for_each(|(slot, key)| prefetcher.prefetch_slot_of(&mut batch, PrefetchKey::of_key(slot, key)));
-        prefetcher.prefetch_entries(&batch);
+        let mut batch = PrefetchBatch::default();
+        keys.for_each(|(slot, key)| {
+            prefetch::prefetch_slot_of(&self.cluster, &self.data, &mut batch, PrefetchKey::of_key(slot, key))
+        });
+        prefetch::prefetch_entries(&self.data, &batch);
     }
 
     /// Replaces the keys and the functions of this core.

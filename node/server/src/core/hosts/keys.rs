@@ -8,6 +8,7 @@ use commands::Error;
 use resp::Reply;
 
 use crate::blocking::SlotTransfer;
+use crate::blocking::unblock::resume_client;
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route;
 use crate::core::Core;
@@ -16,7 +17,7 @@ use crate::mesh::gates::Tickets;
 use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::propagation::batch::{AOF, CORE_REPLICAS};
-use crate::{migration, replication};
+use crate::{ingress, migration, pubsub, replication, tracking};
 
 impl Core {
     /// Whether no key may change now, for example because data is being loaded or a script is suspended.
@@ -113,11 +114,11 @@ impl Core {
     pub fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
         let offset = self.replication.offset();
         match context.reply_seq {
-            Some(reply_seq) => self.answerer().answer(context.session, reply_seq, reply),
+            Some(reply_seq) => ingress::answer(self, context.session, reply_seq, reply),
             None if context.session.core != self.env.index() => {
-                self.answerer().end_wait(context.session, reply)
+                ingress::end_wait(self, context.session, reply)
             }
-            None => self.waiters().resume_client(context.session, reply, counts, offset),
+            None => resume_client(&mut self.clients, context.session, reply, counts, offset),
         }
     }
 
@@ -149,7 +150,7 @@ impl Core {
             self.watch.expired(selected, key);
             self.migration.key_expired(selected, key);
             self.blocked.written(key);
-            self.invalidator().invalidate(key, actor, true);
+            tracking::invalidate(self, key, actor, true);
         }
         self.data.effects_mut().expired = expired;
         let touched = mem::take(&mut self.data.effects_mut().touched);
@@ -159,10 +160,10 @@ impl Core {
                 self.watch.written(db, &touch.key);
                 self.migration.key_changed(db, &touch.key);
                 self.blocked.written(&touch.key);
-                self.invalidator().invalidate(&touch.key, actor, false);
+                tracking::invalidate(self, &touch.key, actor, false);
             }
             if let Some((class, event)) = touch.event.filter(|_| !self.migration.hides_key(&touch.key)) {
-                self.publisher().notify(class, event, db, &touch.key);
+                pubsub::notify(self, class, event, db, &touch.key);
             }
         }
         self.data.effects_mut().touched = touched;
@@ -181,11 +182,11 @@ impl Core {
     pub fn before_bulk_change(&mut self, change: BulkChange<'_>) {
         match change {
             BulkChange::Databases => {
-                self.invalidator().invalidate_all();
+                tracking::invalidate_all(self);
                 migration::fail_slot_migrations(self);
                 self.blocked.all_written();
             }
-            BulkChange::Slots(slots) => self.invalidator().invalidate_slots(slots),
+            BulkChange::Slots(slots) => tracking::invalidate_slots(self, slots),
         }
     }
 

@@ -45,7 +45,7 @@ impl Core {
         self.replication.set_stream_db(db);
         if let Some((id, offset)) = position {
             self.replication.restore_position(id, offset, &self.cluster, self.env.now_ms());
-            Core::update_recording(self);
+            self.update_recording();
         }
     }
 }

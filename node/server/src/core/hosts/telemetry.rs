@@ -11,7 +11,7 @@ use crate::storage;
 impl Core {
     /// The bytes of this core that do not count toward `maxmemory`.
     pub fn memory_exempt_from_eviction(&self) -> u64 {
-        Core::not_counted_for_eviction(self)
+        self.not_counted_for_eviction()
     }
 
     /// The data of FUNCTION STATS. It is refused while a script of EVAL is suspended.

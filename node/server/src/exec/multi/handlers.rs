@@ -75,7 +75,7 @@ fn forget_watches(core: &mut Core, client: &mut Client) {
     let Some(transaction) = client.transaction_mut() else { return };
     let watches = transaction.unwatch_here();
     for sibling in transaction.unwatch_siblings() {
-        core.forwarder().forget_remote(client, sibling);
+        ingress::forget_remote(core, client, sibling);
     }
     if watches {
         let session = client.session();

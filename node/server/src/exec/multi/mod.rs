@@ -20,6 +20,7 @@ use crate::client::permissions;
 use crate::client::transaction::{Queued, Transaction};
 use crate::core::Core;
 use crate::exec::write_deferred_pushes;
+use crate::scripts;
 use crate::scripts::{Caller, DEMOTED, Demotion, RemainingExec};
 
 /// Runs a transaction as one batch.
@@ -96,12 +97,12 @@ pub fn resume_transaction(
         return whole;
     }
     // The client belongs to a sibling core or has disconnected. The transaction runs to its end in any case.
-    let Ok(mut client) = core.internal_client().take(caller.context) else {
+    let Ok(mut client) = scripts::take_client(core, caller.context) else {
         core.end_batch();
         return None;
     };
     let whole = run_rest(core, &mut client, caller, rest);
-    core.internal_client().give(client);
+    core.scripting.give_client(client);
     whole
 }
 

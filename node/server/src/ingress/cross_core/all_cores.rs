@@ -17,6 +17,7 @@ use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
+use crate::ingress::cross_core::locate::is_read_only_replica;
 use crate::ingress::fan_out::{Plan, plan_of, reply_merge, run_server_part};
 use crate::mesh::sized_message::Parcel;
 use crate::pubsub;
@@ -45,10 +46,10 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>) -> (Cores,
         let request = if is_first { request } else { request.step(request.command, request.words) };
         let writes = request.command.has(table::WRITE);
         // A script that has written is not refused, but the keys of a replica are not its to change.
-        if writes && core.locator().is_read_only_replica() {
+        if writes && is_read_only_replica(core) {
             return (false, None);
         }
-        let is_shown = writes || core.locator().has_keys_of_process();
+        let is_shown = writes || core.cluster.has_keys_of_process();
         // The coordinator's part counts the call.
         (is_shown, (is_shown || is_first).then(|| run_as_job(core, request, &mut |_| ())))
     });

@@ -51,7 +51,7 @@ pub fn has_copies(core: &mut Core) -> bool {
 fn count_copies(core: &mut Core, db: DbIndex, cores: &[u16], slots: fn(&Cluster) -> Vec<Slot>) -> usize {
     let unmoved = core.visit_cores(cores, |core| {
         Parcel::new(|| {
-            let (cluster, mut names) = (core.locator().cluster(), Vec::new());
+            let (cluster, mut names) = (&core.cluster, Vec::new());
             for slot in slots(cluster) {
                 let entries = core.data.keys().of(db).into_iter().flat_map(|keys| keys.slot(slot).iter());
                 names.extend(entries.map(|entry| entry.key().to_vec()));

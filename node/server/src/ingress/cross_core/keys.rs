@@ -11,6 +11,7 @@ use resp::{IntegerText, ParsedReply, Proto, Reply};
 
 use crate::client::assembly::merge_split;
 use crate::client::exec_context::ExecContext;
+use crate::client::log_clients::set_log_client;
 use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::route::{self, KeySlots};
 use crate::command::{Demand, Obstacle};
@@ -137,7 +138,7 @@ pub(super) fn run_as_job(
     if let Err(error) = ran {
         core.telemetry.fail(&mut reply, mark, &error);
     }
-    core.log_clients().set_log_client(context.session, noted);
+    set_log_client(core, context.session, noted);
     let copy = |block: &Block| Block {
         keys: copies(&block.keys),
         resume: block.resume.as_ref().map(copies),

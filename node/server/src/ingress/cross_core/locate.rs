@@ -12,18 +12,16 @@ use commands::{Args, Error, table};
 use smallvec::SmallVec;
 
 use crate::client::exec_context::ExecContext;
-use crate::client::pause::{MAY_WRITE, Pause};
+use crate::client::pause::MAY_WRITE;
 use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::fan_out::plan_of;
-use crate::keyspace::{Data, KeyReader};
 use crate::mesh::sized_message::Parcel;
 use crate::migration::Migration;
 use crate::process::env::Env;
-use crate::scripts::Scripting;
 use crate::storage::LOADING;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
@@ -42,122 +40,92 @@ struct Question {
     is_unmoved: bool,
 }
 
-view! {
-    /// What a core knows of where keys are, and whether they stay there.
-    pub struct Locator<'a> {
-        env: &'a Env,
-        pause: &'a Pause,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        scripting: &'a Scripting,
-        migration: &'a Migration,
-    }
-    pub fn locator(&self);
+/// The sibling that this core takes for the owner of `slot`.
+pub fn serving_sibling(cluster: &Cluster, slot: Slot) -> Option<u16> {
+    cluster.serving_sibling(slot)
 }
 
-impl<'a> Locator<'a> {
-    pub fn cluster(&self) -> &'a Cluster {
-        self.cluster
-    }
+/// The same, or this core.
+#[inline]
+pub fn owner_of(core: &Core, slot: Slot) -> Option<u16> {
+    route::serving_core(&core.cluster, core.env.index(), slot)
+}
 
-    /// The sibling that this core takes for the owner of `slot`.
-    pub fn serving_sibling(&self, slot: Slot) -> Option<u16> {
-        self.cluster.serving_sibling(slot)
-    }
+/// Whether this core serves `slot`, and no keys of it are on their way out.
+pub fn serves_settled(cluster: &Cluster, slot: Slot) -> bool {
+    cluster.serves(slot) && cluster.migrating_to(slot).is_none()
+}
 
-    /// The same, or this core.
-    #[inline]
-    pub fn owner_of(&self, slot: Slot) -> Option<u16> {
-        route::serving_core(self.cluster, self.env.index(), slot)
-    }
+/// Whether only its master may change the keys of this core.
+pub fn is_read_only_replica(core: &Core) -> bool {
+    core.cluster.myself().is_replica()
+        && (core.env.config().replication.replica_read_only || core.cluster.config().synchronous)
+        && !core.scripting.outlives_master()
+}
 
-    /// Whether this core serves `slot`, and no keys of it are on their way out.
-    pub fn serves_settled(&self, slot: Slot) -> bool {
-        self.cluster.serves(slot) && self.cluster.migrating_to(slot).is_none()
-    }
+/// Whether keys of `slot` are being sent away.
+#[inline]
+pub fn is_migrating(migration: &Migration, slot: Slot) -> bool {
+    migration.holds_writes_in(slot)
+}
 
-    /// See [`Cluster::has_keys_of_process`].
-    pub fn has_keys_of_process(&self) -> bool {
-        self.cluster.has_keys_of_process()
-    }
+/// Whether the cluster is up, and no pause or migration holds commands back.
+pub fn holds_nothing_back(core: &Core) -> bool {
+    core.cluster.is_ok() && core.pause.until_ms(core.env.now_ms()).is_none() && !core.migration.holds_writes()
+}
 
-    /// Whether only its master may change the keys of this core.
-    pub fn is_read_only_replica(&self) -> bool {
-        self.cluster.myself().is_replica()
-            && (self.env.config().replication.replica_read_only || self.cluster.config().synchronous)
-            && !self.scripting.outlives_master()
-    }
+/// Whether a command for all cores must wait. Keys that are granted, or that MIGRATE is sending, would be seen twice.
+fn has_keys_in_transit(core: &Core, writes: bool) -> bool {
+    (writes || core.cluster.has_open_slots()) && core.migration.holds_writes()
+        || core.cluster.has_granted_to_sibling()
+}
 
-    /// Whether keys of `slot` are being sent away.
-    #[inline]
-    pub fn is_migrating(&self, slot: Slot) -> bool {
-        self.migration.holds_writes_in(slot)
+/// The sibling to ask for `key`, and whether with ASKING. `None` if it is here.
+fn route_key(
+    core: &Core,
+    question: Question,
+    key: &[u8],
+    asking: bool,
+) -> Result<Option<(u16, bool)>, Obstacle> {
+    let route_flags = RouteFlags {
+        asking,
+        must_finish: !question.demand.may_refuse,
+        on_replicas: OnReplicas::of(&core.env, &core.cluster, true, || question.demand.flags),
+        ..RouteFlags::default()
+    };
+    let slot = key_slot(key);
+    let route = route::route(&core.cluster, &question.demand.command, slot, route_flags, || {
+        let mut presence = KeysPresent::default();
+        presence.add(
+            key,
+            question.is_unmoved
+                || core.data.has_key(&core.env, &core.cluster, question.context.db, slot, key),
+        );
+        presence
+    });
+    // It waits here until the replicas know that its key has left.
+    if matches!(route, Route::Ask(_)) && core.migration.holds_key(key) {
+        return Ok(None);
     }
-
-    /// Whether the cluster is up, and no pause or migration holds commands back.
-    pub fn holds_nothing_back(&self) -> bool {
-        self.cluster.is_ok()
-            && self.pause.until_ms(self.env.now_ms()).is_none()
-            && !self.migration.holds_writes()
+    let is_split = matches!(route, Route::Ask(_))
+        && core.cluster.config().synchronous
+        && core.data.keys().total_in_slot(slot) > 0;
+    // Each core fails over by itself, so a write to one slot on two of them could be applied in part.
+    if is_split && question.demand.may_refuse && question.demand.flags & MAY_WRITE != 0 {
+        return Err(Obstacle::Route(route::TRY_AGAIN));
     }
-
-    /// Whether a command for all cores must wait. Keys that are granted, or that MIGRATE is sending, would be seen twice.
-    fn has_keys_in_transit(&self, writes: bool) -> bool {
-        (writes || self.cluster.has_open_slots()) && self.migration.holds_writes()
-            || self.cluster.has_granted_to_sibling()
+    if let Route::Node(node) | Route::Ask(node) = route
+        && let Some(core_index) = route::core_of_node(&core.cluster, node)
+    {
+        return Ok(Some((core_index, matches!(route, Route::Ask(_)))));
     }
-
-    /// The sibling to ask for `key`, and whether with ASKING. `None` if it is here.
-    fn route_key(
-        &self,
-        question: Question,
-        key: &[u8],
-        asking: bool,
-    ) -> Result<Option<(u16, bool)>, Obstacle> {
-        let route_flags = RouteFlags {
-            asking,
-            must_finish: !question.demand.may_refuse,
-            on_replicas: OnReplicas::of(self.env, self.cluster, true, || question.demand.flags),
-            ..RouteFlags::default()
-        };
-        let slot = key_slot(key);
-        let route = route::route(self.cluster, &question.demand.command, slot, route_flags, || {
-            let mut presence = KeysPresent::default();
-            presence.add(
-                key,
-                question.is_unmoved
-                    || KeyReader::new(self.env, self.cluster, self.data).has_key(
-                        question.context.db,
-                        slot,
-                        key,
-                    ),
-            );
-            presence
-        });
-        // It waits here until the replicas know that its key has left.
-        if matches!(route, Route::Ask(_)) && self.migration.holds_key(key) {
-            return Ok(None);
+    match route {
+        Route::Here => Ok(None),
+        // The client would take all keys of its request to the target, which may have only a copy of the others.
+        _ if is_split || matches!(route, Route::Ask(_)) && core.cluster.is_move_interrupted(slot) => {
+            Err(Obstacle::Route(route::TRY_AGAIN))
         }
-        let is_split = matches!(route, Route::Ask(_))
-            && self.cluster.config().synchronous
-            && self.data.keys().total_in_slot(slot) > 0;
-        // Each core fails over by itself, so a write to one slot on two of them could be applied in part.
-        if is_split && question.demand.may_refuse && question.demand.flags & MAY_WRITE != 0 {
-            return Err(Obstacle::Route(route::TRY_AGAIN));
-        }
-        if let Route::Node(node) | Route::Ask(node) = route
-            && let Some(core) = route::core_of_node(self.cluster, node)
-        {
-            return Ok(Some((core, matches!(route, Route::Ask(_)))));
-        }
-        match route {
-            Route::Here => Ok(None),
-            // The client would take all keys of its request to the target, which may have only a copy of the others.
-            _ if is_split || matches!(route, Route::Ask(_)) && self.cluster.is_move_interrupted(slot) => {
-                Err(Obstacle::Route(route::TRY_AGAIN))
-            }
-            _ => Err(Obstacle::Route(route::refusal(route, self.cluster, slot, route_flags.transport))),
-        }
+        _ => Err(Obstacle::Route(route::refusal(route, &core.cluster, slot, route_flags.transport))),
     }
 }
 
@@ -211,9 +179,9 @@ fn ask_all_cores(core: &mut Core, question: Question) -> Result<(), Obstacle> {
         let is_mid_script = question.demand.may_wait
             && !core.scripting.is_running()
             && core.mesh.gates().is_reserved(core.env.index());
-        let is_migrating = is_mid_script || core.locator().has_keys_in_transit(writes);
+        let is_migrating = is_mid_script || has_keys_in_transit(core, writes);
         // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
-        if question.demand.command.name == "swapdb" && core.locator().cluster.has_open_slots() {
+        if question.demand.command.name == "swapdb" && core.cluster.has_open_slots() {
             return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
         }
         let answer = match obstacle(core, question, is_migrating) {
@@ -255,7 +223,7 @@ fn demoted_owner(core: &mut Core, question: Question, slot: Slot) -> Option<u16>
     }
     let cores = core.claimed_cores();
     let answers = core.on_cores(&cores, |core| {
-        let Locator { cluster, scripting, .. } = core.locator();
+        let Core { cluster, scripting, .. } = &*core;
         scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
     });
     cores.into_iter().zip(answers).find_map(|(core, is_owner)| is_owner.then_some(core))
@@ -263,7 +231,7 @@ fn demoted_owner(core: &mut Core, question: Question, slot: Slot) -> Option<u16>
 
 /// The usual case in a process of replicas, in one job for all: the cores that replicate `keys` admit this command.
 fn ask_replicas(core: &mut Core, question: Question, keys: &[&[u8]], slots: &[Slot]) -> Option<Cores> {
-    let cluster = Some(core.locator().cluster).filter(|cluster| cluster.is_process_of_replicas())?;
+    let cluster = Some(&core.cluster).filter(|cluster| cluster.is_process_of_replicas())?;
     let guess = |slot: &Slot| route::replicating_core(cluster, question.coordinator, *slot);
     let guesses: Cores = slots.iter().map(guess).collect::<Option<_>>()?;
     let cores = Some(distinct(guesses.iter().copied())).filter(|cores| core.reach(cores))?;
@@ -278,7 +246,7 @@ fn ask_replicas(core: &mut Core, question: Question, keys: &[&[u8]], slots: &[Sl
 /// The core that has confirmed, in the open transaction, that any command may use `slot`.
 #[inline]
 fn confirmed_owner(core: &Core, slot: Slot) -> Option<u16> {
-    let guess = core.locator().owner_of(slot).filter(|core_index| core.coordinator.trusts(*core_index));
+    let guess = owner_of(core, slot).filter(|core_index| core.coordinator.trusts(*core_index));
     guess.or_else(|| core.coordinator.confirmed_owner(slot))
 }
 
@@ -294,31 +262,25 @@ pub(super) fn confirmed_slot(core: &Core, command: CommandRef, args: &Args<'_>) 
 pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
     let new = slots.iter().filter(|slot| confirmed_owner(core, **slot).is_none());
     let guesses: SmallVec<[(Slot, u16); 12]> =
-        new.map(|slot| (*slot, core.locator().serving_sibling(*slot).unwrap_or(core.env.index()))).collect();
+        new.map(|slot| (*slot, serving_sibling(&core.cluster, *slot).unwrap_or(core.env.index()))).collect();
 
     let (own, cores) = (core.env.index(), distinct(guesses.iter().map(|(_, core)| *core)));
     if cores.is_empty() || !core.reach(&cores) {
         return;
     }
     let slots_of = |core_index: &u16| {
-        let node = core
-            .locator()
-            .cluster
-            .find_node(core.mesh.node_id(*core_index))
-            .filter(|_| *core_index != own)?;
+        let node = core.cluster.find_node(core.mesh.node_id(*core_index)).filter(|_| *core_index != own)?;
         Some((*core_index, node.slots.clone()))
     };
     let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
     let answers = core.visit_cores(&cores, |core| {
-        let (index, locator) = (core.env.index(), core.locator());
-        let is_confirmed = locator.holds_nothing_back()
+        let index = core.env.index();
+        let is_confirmed = holds_nothing_back(core)
             && !core.refuses_commands()
-            && guesses.iter().all(|(slot, owner)| *owner != index || locator.serves_settled(*slot));
+            && guesses.iter().all(|(slot, owner)| *owner != index || serves_settled(&core.cluster, *slot));
         let is_as_expected = index == own
-            || expected
-                .iter()
-                .any(|(other, slots)| *other == index && *slots == locator.cluster.myself().slots);
-        (is_confirmed, is_as_expected && !locator.cluster.has_open_slots())
+            || expected.iter().any(|(other, slots)| *other == index && *slots == core.cluster.myself().slots);
+        (is_confirmed, is_as_expected && !core.cluster.has_open_slots())
     });
     for (core_index, (is_confirmed, is_trusted)) in cores.into_iter().zip(answers) {
         match (is_confirmed, is_trusted) {
@@ -341,7 +303,7 @@ fn follow_key(core: &mut Core, question: Question, key: &[u8]) -> Result<u16, Ob
         }
         let (answer, is_source) = core.on_core(at, |core| {
             let answer = next_hop(core, question, key, asking);
-            (Parcel::new(|| answer.clone()), core.locator().cluster.migrating_to(key_slot(key)).is_some())
+            (Parcel::new(|| answer.clone()), core.cluster.migrating_to(key_slot(key)).is_some())
         });
         let Some(next) = answer.open()? else {
             if is_source {
@@ -366,10 +328,10 @@ fn next_hop(
 ) -> Result<Option<(u16, bool)>, Obstacle> {
     core.adopt_arrived_slots();
     core.mesh.send_early();
-    let next = core.locator().route_key(question, key, asking)?;
+    let next = route_key(core, question, key, asking)?;
     if next.is_none() {
         // Reads wait too: the new owner may already take writes.
-        obstacle(core, question, core.locator().is_migrating(key_slot(key)))?;
+        obstacle(core, question, is_migrating(&core.migration, key_slot(key)))?;
     }
     Ok(next)
 }

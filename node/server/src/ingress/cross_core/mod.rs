@@ -27,8 +27,8 @@ use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
 pub use copies::has_copies;
 pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, copies, keys_of, slot_of};
-pub use locate::admit_across_cores;
-pub(super) use locate::{Locator, confirm_owners, counts_moving_keys};
+pub use locate::{admit_across_cores, holds_nothing_back, owner_of, serves_settled, serving_sibling};
+pub(super) use locate::{confirm_owners, counts_moving_keys};
 pub use whole::check_script_write;
 
 use crate::client::connection::Client;
@@ -158,10 +158,10 @@ fn queueing(client: &Client) -> Option<&Transaction> {
 
 /// This core and those that a command needs, as far as this core can tell.
 pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> CoreSet {
-    let (env, locator) = (&core.env, core.locator());
+    let env = &core.env;
     let owner_of = |key: &[u8]| {
         let slot = key_slot(key);
-        locator.owner_of(slot).or_else(|| route::replicating_core(locator.cluster(), env.index(), slot))
+        locate::owner_of(core, slot).or_else(|| route::replicating_core(&core.cluster, env.index(), slot))
     };
     if is_message(command) {
         let owner = owner_of(args[1]).filter(|_| !command.keys.is_empty());

@@ -59,7 +59,7 @@ fn check_databases(core: &mut Core, command: CommandRef) -> CommandResult {
         return Ok(());
     }
     let lack_keys = core.visit_cores(&core.all_cores(), |core| {
-        let cluster = core.locator().cluster();
+        let cluster = &core.cluster;
         let leaves = |slot| cluster.migrating_to(slot).is_some_and(|to| !cluster.is_answered_in_process(to));
         lacks_slots(core) || cluster.has_open_slots() && cluster.myself().slots.iter().any(leaves)
     });
@@ -69,7 +69,7 @@ fn check_databases(core: &mut Core, command: CommandRef) -> CommandResult {
 /// Whether the ingress acts as a standalone master, although other processes have slots. So it is for a moment while the
 /// cores of a process fail over one by one.
 fn lacks_slots(core: &Core) -> bool {
-    let cluster = core.locator().cluster();
+    let cluster = &core.cluster;
     core.env.is_standalone_for(true)
         && cluster.process_votes() < cluster.size()
         && !cluster.is_process_of_replicas()
@@ -86,7 +86,7 @@ fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResu
         probe::mark(Mark::TransactionOnSeveralSlotsIsRefused);
         return Err(SEVERAL_SLOTS);
     }
-    let core_of = |slot| route::serving_core(core.locator().cluster(), core.env.index(), slot);
+    let core_of = |slot| route::serving_core(&core.cluster, core.env.index(), slot);
     if lacks_slots && reach.undeclared_slots().any(|slot| slot.and_then(core_of).is_none()) {
         return Err(KEYS_ELSEWHERE);
     }
@@ -95,14 +95,13 @@ fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResu
     }
     let cores = core.cores_of_transaction();
     let imports = core.visit_cores(&cores, |core| {
-        let cluster = core.locator().cluster();
+        let cluster = &core.cluster;
         let is_imported = |slot: &_| cluster.myself().is_master() && cluster.importing_from(*slot).is_some();
         Parcel::new(|| Vec::from_iter(cluster.open_slots().filter(is_imported)))
     });
     let imported = Vec::from_iter(imports.into_iter().flat_map(Parcel::open));
-    let answers = core.visit_cores(&cores, |core| {
-        Parcel::new(|| reach.check_open_slots(core.locator().cluster(), &imported))
-    });
+    let answers =
+        core.visit_cores(&cores, |core| Parcel::new(|| reach.check_open_slots(&core.cluster, &imported)));
     let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
     answers.into_iter().collect()
 }

@@ -13,6 +13,7 @@ use resp::Reply;
 
 use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::ingress::cross_core::{serves_settled, serving_sibling};
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
@@ -32,12 +33,12 @@ fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {
 }
 
 fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
-    let (locator, own, is_monitored) = (core.locator(), core.env.index(), core.is_monitored());
+    let (own, is_monitored) = (core.env.index(), core.is_monitored());
     let owner = move |slot| match () {
         // MONITOR shows the commands in the order of the stream.
         () if is_monitored => None,
-        () if locator.serves_settled(slot) => Some(own),
-        () => locator.serving_sibling(slot),
+        () if serves_settled(&core.cluster, slot) => Some(own),
+        () => serving_sibling(&core.cluster, slot),
     };
     Router { settings: core.data.settings(), cores: core.env.process().core_count(), owner }
 }
@@ -102,11 +103,11 @@ fn confirm_owners(core: &mut Core, parts: &[Part<'_>], stream: &[u8]) -> Option<
         || parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
     let cores = if needs_all { core.all_cores() } else { owners(core, parts) };
     let answers = core.on_cores(&cores, |core| {
-        let (locator, own) = (core.locator(), Some(core.env.index()));
+        let own = Some(core.env.index());
         let serves = |(piece, range): &Part<'_>| {
             let mut slots =
                 piece.indexes(own, range).iter().flat_map(|index| piece.command(*index, stream).0.slot);
-            slots.all(|slot| locator.serves_settled(slot))
+            slots.all(|slot| serves_settled(&core.cluster, slot))
         };
         takes_writes(core) && parts.iter().all(serves)
     });

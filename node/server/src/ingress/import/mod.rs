@@ -25,7 +25,7 @@ use store::DbIndex;
 use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
 use crate::core::Core;
-use crate::ingress::cross_core::confirm_owners;
+use crate::ingress::cross_core::{confirm_owners, holds_nothing_back};
 use crate::ingress::import::feed::{Command, Feed};
 use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
@@ -82,7 +82,7 @@ fn try_import(core: &mut Core, commands: &[Command], db: &mut DbIndex) -> Result
 
 /// Whether no pause, migration or script keeps this core from running the commands of another server now.
 pub(super) fn takes_writes(core: &Core) -> bool {
-    core.locator().holds_nothing_back() && !core.scripting.is_busy()
+    holds_nothing_back(core) && !core.scripting.is_busy()
 }
 
 /// Says that the command with this `name` has failed, as part of a sentence.

@@ -27,11 +27,15 @@ use runtime::clock::TscInstant;
 use crate::blocking::{self, Blocked};
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
+use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
 use crate::eviction::may_refuse_writes;
+use crate::ingress::count_call;
+use crate::ingress::cross_core::owner_of;
 use crate::ingress::queued::plan::Plan;
 use crate::mesh::gates::{Admits, Refusal};
 use crate::process::env::Env;
+use crate::pubsub;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
 
@@ -46,10 +50,10 @@ impl Core {
         self.run_queued_pieces();
         self.telemetry.set_log_client(noted, client.peer(), client.name());
         self.serve_blocked();
-        self.answerer().take_own_replies(client);
+        self.ingress.take_own_replies(client);
         self.clients.release_ready(client);
         self.clients.begin_command(client);
-        !self.forwarder().outbox().has_backlog(client.session())
+        !self.ingress.outbox().has_backlog(client.session())
     }
 
     /// See [`blocking::begin_search`].
@@ -71,7 +75,7 @@ fn is_sharded(command: CommandRef) -> bool {
 /// Whether such a command concerns several cores, and it is known which of them passes it on to other processes.
 pub(super) fn has_publisher(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
     core.env.process().core_count() > 1
-        && (!is_sharded(command) || core.locator().owner_of(key_slot(args[1])).is_some())
+        && (!is_sharded(command) || owner_of(core, key_slot(args[1])).is_some())
 }
 
 /// Whether a command may write a key for which clients can block.
@@ -99,10 +103,10 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         CrossCore::Lend(Lend::FirstExisting) if command.may_block(args) => {
             return pop::start(core, client, command, args);
         }
-        CrossCore::Scan => scan::plan(&core.forwarder(), client, command, args),
-        CrossCore::Exec => Plan::of_transaction(&core.forwarder(), client),
+        CrossCore::Scan => scan::plan(core, client, command, args),
+        CrossCore::Exec => Plan::of_transaction(core, client),
         _ if command.may_block(args) => None,
-        _ => Plan::of_command(&core.forwarder(), client, command, args),
+        _ => Plan::of_command(core, client, command, args),
     };
     let Some(mut plan) = plan else { return false };
     let (start, first) = (TscInstant::now(), plan.all.pieces[0].core);
@@ -128,11 +132,11 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
             announce(core, client, queued.command, &Args::new(&queued.words()), first);
         }
         client.count_commands(transaction.queue().len() as u64);
-        core.call_counter().count(command, args, start, false);
+        count_call(core, command, args, start, false);
     }
     announce(core, client, command, args, first);
-    let (noted, counter) = (core.telemetry.log_mark(), core.call_counter());
-    counter.telemetry.log_large_request(counter.env, command, args);
+    let noted = core.telemetry.log_mark();
+    core.telemetry.log_large_request(&core.env, command, args);
     core.telemetry.set_log_client(noted, client.peer(), client.name());
     core.order_earlier_commands(client, false);
     if command.cross_core == CrossCore::Scan && client.has_reply_queue() {
@@ -148,7 +152,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
 fn announce(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>, core_index: u16) {
     notify_monitors(core, client, command, args, core_index);
     if is_message(command) && !is_sharded(command) {
-        core.publisher().publish_on_bus(crate::pubsub::Kind::Channel, args[1], args[2]);
+        pubsub::publish_on_bus(&mut core.cluster, crate::pubsub::Kind::Channel, args[1], args[2]);
     }
 }
 
@@ -167,21 +171,21 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     {
         return Err(Refusal::Closed);
     }
-    let mut forwarder = core.forwarder();
-    let process = forwarder.process();
-    forwarder.queue_pieces(client, all, || match () {
-        // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
-        () if channels
-            .iter()
-            .any(|(name, cores)| process.subscribers(name).any(|core| !cores.contains(&core))) =>
-        {
-            None
-        }
-        () => {
-            Some(steps.take().map_or_else(
+    let process = core.env.process();
+    let mut assembly =
+        || match () {
+            // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
+            () if channels
+                .iter()
+                .any(|(name, cores)| process.subscribers(name).any(|core| !cores.contains(&core))) =>
+            {
+                None
+            }
+            () => Some(steps.take().map_or_else(
                 || Assembly::of_pages(proto),
                 |steps| Assembly::of_commands(steps, count, proto),
-            ))
-        }
-    })
+            )),
+        };
+    let reserve = || Some(core.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly()?))));
+    core.mesh.queue_pieces(all, reserve)
 }

@@ -99,16 +99,16 @@ impl Outbox {
 /// Queues the pipelines of this iteration. Returns whether there may have been any.
 #[inline]
 pub fn submit_pipelines(core: &mut Core) -> bool {
-    let has_work = core.forwarder().has_work();
+    let has_work = core.ingress.has_work();
     if has_work {
-        core.answerer().deliver_all_own_replies();
+        core.ingress.deliver_all_own_replies(&mut core.clients);
         submit(core);
     }
     has_work
 }
 
 pub(super) fn submit(core: &mut Core) {
-    let outbox = core.forwarder().outbox();
+    let outbox = core.ingress.outbox();
     let mut all = mem::take(&mut outbox.all);
     outbox.number += 1;
     if core.mesh.has_unsent_messages() {
@@ -140,7 +140,7 @@ fn submit_alone(core: &mut Core, session: SessionId, mut commands: Vec<Command>)
     }
     probe::mark(Mark::GateRefusesPipeline);
     let (core_index, reply_seq, frame) = commands.remove(0);
-    let backlog = core.forwarder().outbox().backlogs.entry(session).or_default();
+    let backlog = core.ingress.outbox().backlogs.entry(session).or_default();
     backlog.awaited = reply_seq;
     commands.into_iter().rev().for_each(|command| backlog.commands.push_front(command));
     match core.mesh.requests(core_index) {

@@ -8,8 +8,9 @@ use crate::client::assembly::Steps;
 use crate::client::connection::Client;
 use crate::client::pause::MAY_WRITE;
 use crate::coordinator::{Cores, distinct};
+use crate::core::Core;
 use crate::ingress::cross_core::{SplitCommand, keys_of};
-use crate::ingress::forward::Forwarder;
+use crate::ingress::forward::{header_of, owner_of};
 use crate::ingress::queued::{is_message, is_sharded, may_fill};
 use crate::mesh::frame::{self, Header, Kind};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
@@ -30,19 +31,19 @@ impl Plan {
 
     /// The plan of a command; `None` if it has none, or needs no sibling.
     pub(super) fn of_command(
-        forwarder: &Forwarder<'_>,
+        core: &Core,
         client: &Client,
         command: CommandRef,
         args: &Args<'_>,
     ) -> Option<Plan> {
         let mut plan = Plan::new(Some(Steps::new(false)));
-        plan.add(forwarder, client, command, args, 0)?;
+        plan.add(core, client, command, args, 0)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
     }
 
     /// The same for the transaction of a client. One with watched keys has none: no core could decide for the others.
-    pub(super) fn of_transaction(forwarder: &Forwarder<'_>, client: &Client) -> Option<Plan> {
+    pub(super) fn of_transaction(core: &Core, client: &Client) -> Option<Plan> {
         let transaction =
             client.transaction().filter(|one| !one.watches_here() && one.watched_siblings().is_empty())?;
         let mut plan = Plan::new(Some(Steps::new(true)));
@@ -52,7 +53,7 @@ impl Plan {
             if !client.may_run_everything() {
                 client.user().check_in(client.db().into(), &queued.command, args).ok()?;
             }
-            plan.add(forwarder, client, queued.command, args, step)?;
+            plan.add(core, client, queued.command, args, step)?;
         }
         plan.finish(client, if transaction.has_writes() { Admits::Writes } else { Admits::Reads })
     }
@@ -71,24 +72,24 @@ impl Plan {
     /// Adds a message, or a command whose keys are all on one core or do not depend on each other.
     fn add(
         &mut self,
-        forwarder: &Forwarder<'_>,
+        core: &Core,
         client: &Client,
         command: CommandRef,
         args: &Args<'_>,
         step: u32,
     ) -> Option<()> {
-        let header = forwarder.header(client, Kind::Queued, command, Slot::ZERO, step);
+        let header = header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, step);
         if is_message(command) {
-            return self.add_message(forwarder, &header, args);
+            return self.add_message(core, &header, args);
         }
         if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) {
             return None;
         }
         let (mut owners, may_fill) = (Cores::new(), may_fill(command));
         for slot in keys_of(command, args).into_iter().map(key_slot) {
-            let core = forwarder.owner_of(header.session.core, slot)?;
-            owners.push(core);
-            self.all.slots.push(SlotUse { core, slot, may_fill });
+            let core_index = owner_of(&core.cluster, header.session.core, slot)?;
+            owners.push(core_index);
+            self.all.slots.push(SlotUse { core: core_index, slot, may_fill });
         }
         let first = *owners.first()?;
         if owners.iter().all(|core| *core == first) {
@@ -98,24 +99,26 @@ impl Plan {
         }
         let CrossCore::Split(split) = command.cross_core else { return None };
         let parts = SplitCommand::new(split, args, &owners).filter(|_| split.condition == Condition::None)?;
-        for core in distinct(owners.iter().copied()) {
-            let header = Header { counts: core == first, ..header };
-            parts.with_words(core, |words| self.write(core, &header, &Args::new(words), Admits::Reads));
+        for core_index in distinct(owners.iter().copied()) {
+            let header = Header { counts: core_index == first, ..header };
+            parts.with_words(core_index, |words| {
+                self.write(core_index, &header, &Args::new(words), Admits::Reads)
+            });
         }
         self.steps.as_mut()?.push(split.reply, &owners);
         Some(())
     }
 
     /// Adds a message for the cores with subscribers. One core counts and logs it, if possible one that logs anyway.
-    fn add_message(&mut self, forwarder: &Forwarder<'_>, header: &Header, args: &Args<'_>) -> Option<()> {
+    fn add_message(&mut self, core: &Core, header: &Header, args: &Args<'_>) -> Option<()> {
         let publisher = match is_sharded(header.command()) {
-            true => forwarder.owner_of(header.session.core, key_slot(args[1]))?,
+            true => owner_of(&core.cluster, header.session.core, key_slot(args[1]))?,
             false => self.all.slots.first().map_or(header.session.core, |used| used.core),
         };
-        let cores = distinct(forwarder.process().subscribers(args[1]).chain([publisher]));
-        for core in &cores {
-            let needs = if *core == publisher { Admits::Reads } else { Admits::Messages };
-            self.write(*core, &Header { counts: *core == publisher, ..*header }, args, needs);
+        let cores = distinct(core.env.process().subscribers(args[1]).chain([publisher]));
+        for core_index in &cores {
+            let needs = if *core_index == publisher { Admits::Reads } else { Admits::Messages };
+            self.write(*core_index, &Header { counts: *core_index == publisher, ..*header }, args, needs);
         }
         self.steps.as_mut()?.push(SplitReply::Sum, &cores);
         self.channels.push((args[1].to_vec(), cores));

@@ -10,6 +10,7 @@ use crate::client::exec_context::ExecContext;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::ingress::cross_core::{copies, keys_of};
+use crate::ingress::forward::owner_of;
 use crate::mesh::frame::Words;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
@@ -20,8 +21,8 @@ const KEYS_MAX: usize = 16;
 /// Returns false if some core may refuse the command or hold it back, and then nothing has happened.
 pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
     let (own, keys) = (core.env.index(), keys_of(command, args));
-    let forwarder = core.forwarder();
-    let owners: Option<Vec<u16>> = keys.iter().map(|key| forwarder.owner_of(own, key_slot(key))).collect();
+    let owners: Option<Vec<u16>> =
+        keys.iter().map(|key| owner_of(&core.cluster, own, key_slot(key))).collect();
     let Some(owners) = owners.filter(|owners| (1..=KEYS_MAX).contains(&owners.len())) else { return false };
     let here = owners.iter().take_while(|core| **core == own).count();
     if core.process_refuses_commands()

@@ -2,38 +2,25 @@
 
 use base::Slot;
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::Args;
 use commands::table::{self, CrossCore};
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
-use crate::blocking::{BlockedClients, serve_local_waiters};
+use crate::blocking::serve_local_waiters;
+use crate::client::log_clients::set_log_client;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::eviction::make_room;
-use crate::ingress::cross_core::slot_of;
+use crate::ingress::cross_core::{serves_settled, slot_of};
 use crate::ingress::forwarded::{context_of, run_commands};
 use crate::ingress::queued::{is_message, is_sharded, scan};
-use crate::mesh::Mesh;
+use crate::ingress::{answers, count_call};
 use crate::mesh::frame::{self, Header, Words};
 use crate::mesh::gates::{Admits, Piece, Promise};
-use crate::migration::Migration;
-use crate::process::env::Env;
+use crate::pubsub;
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-
-view! {
-    /// The gate of a core, and the state that decides which slots it shows.
-    pub struct Gatekeeper<'a> {
-        env: &'a Env,
-        mesh: &'a mut Mesh,
-        cluster: &'a Cluster,
-        blocked: &'a BlockedClients,
-        migration: &'a Migration,
-    }
-    pub fn gatekeeper(&mut self);
-}
 
 /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
 fn can_run(core: &Core) -> Admits {
@@ -79,7 +66,7 @@ impl Core {
     #[inline]
     pub fn update_gate(&mut self) -> bool {
         let admits = admits(self);
-        let Gatekeeper { env, mesh, cluster, blocked, migration } = self.gatekeeper();
+        let Core { env, mesh, cluster, blocked, migration, .. } = self;
         if admits == Admits::Messages {
             return mesh.gates_mut().show(Promise::default(), Default::default);
         }
@@ -101,7 +88,7 @@ impl Core {
     /// Whether this core could promise any transaction on `slot`.
     pub fn admits_writes_in(&self, slot: Slot) -> bool {
         admits(self) == Admits::Writes
-            && self.locator().serves_settled(slot)
+            && serves_settled(&self.cluster, slot)
             && !self.migration.may_hold_writes()
     }
 }
@@ -121,8 +108,8 @@ pub fn run_pieces(core: &mut Core, count: u64) {
         if let Some((session, reply_seq)) = piece.reply_to {
             let noted = core.telemetry.log_mark();
             run_piece(core, &piece, &mut reply);
-            core.log_clients().set_log_client(session, noted);
-            core.answerer().answer(session, reply_seq, &reply);
+            set_log_client(core, session, noted);
+            answers::answer(core, session, reply_seq, &reply);
             reply.clear();
         } else {
             base::prefetch::bytes(&piece.frames);
@@ -182,12 +169,12 @@ fn deliver(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply)
     let (command, start) = (header.command(), TscInstant::now());
     let (kind, name) =
         if is_sharded(command) { (Kind::Shard, "SPUBLISH") } else { (Kind::Channel, "PUBLISH") };
-    reply.integer(core.publisher().publish_here(kind, args[1], &args.to_bytes(2), Audience::All) as i64);
+    reply.integer(pubsub::publish_here(core, kind, args[1], &args.to_bytes(2), Audience::All) as i64);
     if header.counts {
         if kind == Kind::Shard {
-            core.publisher().publish_on_bus(kind, args[1], args[2]);
+            pubsub::publish_on_bus(&mut core.cluster, kind, args[1], args[2]);
         }
         core.publish_to_replicas(&[name.as_bytes(), args[1], args[2]]);
-        core.call_counter().count(command, args, start, false);
+        count_call(core, command, args, start, false);
     }
 }

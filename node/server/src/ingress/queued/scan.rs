@@ -13,7 +13,7 @@ use crate::client::assembly::{LAST_PAGE, read_page};
 use crate::client::connection::Client;
 use crate::client::reply_queue::to_bytes;
 use crate::core::Core;
-use crate::ingress::forward::Forwarder;
+use crate::ingress::forward::{header_of, owner_of};
 use crate::ingress::forwarded::context_of;
 use crate::ingress::queued::plan::Plan;
 use crate::mesh::frame::{Header, Kind, Words};
@@ -26,22 +26,17 @@ const PAGES_MAX: u8 = 64;
 const DEFAULT_COUNT: i64 = 10;
 
 /// The plan of a call; `None` if no core of the process is known to have the slot of its cursor.
-pub(super) fn plan(
-    forwarder: &Forwarder<'_>,
-    client: &Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Option<Plan> {
-    let header = forwarder.header(client, Kind::Queued, command, Slot::ZERO, 0);
-    plan_page(forwarder, client.session().core, header, args)
+pub(super) fn plan(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> Option<Plan> {
+    let header = header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, 0);
+    plan_page(core, client.session().core, header, args)
 }
 
 /// The plan of the page whose number is `header.hops`.
-fn plan_page(forwarder: &Forwarder<'_>, own: u16, header: Header, args: &Args<'_>) -> Option<Plan> {
+fn plan_page(core: &Core, own: u16, header: Header, args: &Args<'_>) -> Option<Plan> {
     let slot = Slot::new((u64::try_from(parse_integer(args[1])?).ok()? % SLOT_COUNT as u64) as u16)?;
-    let (core, mut plan) = (forwarder.owner_of(own, slot)?, Plan::new(None));
-    plan.all.slots.push(SlotUse { core, slot, may_fill: false });
-    plan.write(core, &Header { slot, ..header }, args, Admits::Reads);
+    let (core_index, mut plan) = (owner_of(&core.cluster, own, slot)?, Plan::new(None));
+    plan.all.slots.push(SlotUse { core: core_index, slot, may_fill: false });
+    plan.write(core_index, &Header { slot, ..header }, args, Admits::Reads);
     Some(plan)
 }
 
@@ -84,8 +79,8 @@ fn queue_next_page(
     let mut words = Words::from_slice(&[args[0], cursor.as_bytes(), b"COUNT", count.as_bytes()]);
     let others = args[2..].chunks_exact(2).filter(|option| !option[0].eq_ignore_ascii_case(b"count"));
     others.for_each(|option| words.extend_from_slice(option));
-    let (forwarder, header) = (core.forwarder(), Header { hops: header.hops + 1, counts: false, ..*header });
-    let Some(mut plan) = plan_page(&forwarder, piece.core, header, &Args::new(&words)) else { return false };
+    let header = Header { hops: header.hops + 1, counts: false, ..*header };
+    let Some(mut plan) = plan_page(core, piece.core, header, &Args::new(&words)) else { return false };
     probe::mark(Mark::ScanGoesToNextCore);
     plan.all.pieces[0].now_ms = piece.now_ms;
     core.mesh.queue_pieces(&mut plan.all, || Some(piece.reply_to?.1)).is_ok()

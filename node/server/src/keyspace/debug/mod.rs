@@ -27,18 +27,17 @@ fn entry<'a>(data: &'a Data, db: DbIndex, key: &[u8]) -> Result<EntryRef<'a>, Er
 
 /// DEBUG OBJECT key [fast]
 pub fn object(core: &Core, call: &mut Call<'_>) -> CommandResult {
-    let reader = core.key_reader();
-    let entry = entry(reader.data, call.client.db(), call.args[2])?;
+    let entry = entry(&core.data, call.client.db(), call.args[2])?;
     let clock = entry.clock();
     // A key is stored in the allocation of its value, so its address changes when the value moves.
     let mut text = format!(
         "Value at:{:p} refcount:1 encoding:{} lru:{clock} lru_seconds_idle:{}",
         entry.key().as_ptr(),
         entry.encoding_name(),
-        idle_seconds(clock, reader.env.now_ms())
+        idle_seconds(clock, core.env.now_ms())
     );
     if let (Some(list), "quicklist") = (entry.get::<List>(), entry.encoding_name()) {
-        describe_quicklist(&mut text, list, reader.data, call.args.is(3, "fast"));
+        describe_quicklist(&mut text, list, &core.data, call.args.is(3, "fast"));
     }
     call.client.reply_mut().simple(&text);
     Ok(())
@@ -99,14 +98,16 @@ pub fn populate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     for number in 0..count {
         let key = [prefix, format!(":{number}").as_bytes()].concat();
-        if call.part.is_some() && core.key_reader().cluster.owner(key_slot(&key)) != Owner::Me {
+        if call.part.is_some() && core.cluster.owner(key_slot(&key)) != Owner::Me {
             continue;
         }
         let mut value = format!("value:{number}").into_bytes();
         if size > 0 {
             value.resize(size as usize, 0);
         }
-        in_database(core, call.client.db(), |core| core.key_writer().populate(&key, &value));
+        in_database(core, call.client.db(), |core| {
+            core.data.populate(&core.env, &mut core.watch, &key, &value)
+        });
     }
     call.client.reply_mut().ok();
     Ok(())

@@ -9,16 +9,12 @@ use cluster::{Cluster, MoveNote, SlotSet};
 use commands::Error;
 use runtime::log::warning;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::keyspace::{self, Data};
-use crate::migration::Migration;
+use crate::keyspace::{self};
 use crate::migration::atomic::imports::{Import, send_word};
 use crate::migration::atomic::role_forbids_migration;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::replication::Replication;
 
 pub const COMMAND_FAILED: &str =
     "Failed to process command during slot migration. Check logs for more information";
@@ -27,26 +23,13 @@ pub const COMMAND_FAILED: &str =
 /// that the connection is gone.
 const KEEPALIVE_AFTER_S: u32 = 3;
 
-view! {
-    /// Clears away what is left of an import.
-    pub struct ImportCleaner<'a> {
-        env: &'a Env,
-        clients: &'a mut Clients,
-        cluster: &'a Cluster,
-        data: &'a mut Data,
-        replication: &'a mut Replication,
-        migration: &'a mut Migration,
-    }
-    pub fn import_cleaner(&mut self);
-}
-
 /// Cancels an export or an import. Returns false if its keys are not on their way.
 pub fn cancel_migration(core: &mut Core, name: NodeId) -> bool {
     let Some(import) = core.migration.imports.take(|import| import.name == name) else {
         return core.migration.exports.cancel(name);
     };
     drop_import(core, &import, "Cancelled");
-    let ImportCleaner { env, migration, .. } = core.import_cleaner();
+    let Core { env, migration, .. } = core;
     migration.log.end(env, name, "cancelled", "");
     true
 }
@@ -61,7 +44,7 @@ pub fn fail_slot_migrations(core: &mut Core) {
 /// Fails the imports that the state of the cluster rules out. Call this before the effects of a change are applied: a
 /// master must write nothing during the pause of a failover, and a replica nothing of its own.
 pub fn fail_hopeless_imports(core: &mut Core) {
-    match role_forbids_migration(core.import_cleaner().cluster) {
+    match role_forbids_migration(&core.cluster) {
         Some(why) => fail_imports_if(core, why, |_, _| true),
         None => fail_imports_if(core, "Slots are no longer owned by source node", |cluster, import| {
             !owns_all(cluster, import.source, &import.slots)
@@ -71,7 +54,7 @@ pub fn fail_hopeless_imports(core: &mut Core) {
 
 /// Fails the imports whose source has been silent for `repl-timeout`. Call this once a second.
 pub fn fail_silent_imports(core: &mut Core) {
-    let ImportCleaner { env, clients, migration, .. } = core.import_cleaner();
+    let Core { env, clients, migration, .. } = core;
     for Import { sender, progress, .. } in migration.imports.iter_mut() {
         let Some(source) = clients.of_mut(*sender) else { continue };
         progress.count_silence(source.active_ms());
@@ -111,7 +94,7 @@ pub fn fail_import(core: &mut Core, client: &mut Client, why: &str) {
 
 fn fail_imports_if(core: &mut Core, why: &str, fails: impl Fn(&Cluster, &Import) -> bool) {
     loop {
-        let ImportCleaner { cluster, migration, .. } = core.import_cleaner();
+        let Core { cluster, migration, .. } = core;
         let Some(import) = migration.imports.take(|import| fails(cluster, import)) else { return };
         drop_import(core, &import, why);
     }
@@ -121,7 +104,7 @@ fn fail_imports_if(core: &mut Core, why: &str, fails: impl Fn(&Cluster, &Import)
 pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
     probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
-    let ImportCleaner { cluster, replication, .. } = core.import_cleaner();
+    let Core { cluster, replication, .. } = core;
     replication.end_offer(&import.slots);
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
@@ -131,7 +114,7 @@ pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
         let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();
         keyspace::delete_slots(core, &foreign);
     }
-    let ImportCleaner { env, clients, data, migration, .. } = core.import_cleaner();
+    let Core { env, clients, data, migration, .. } = core;
     migration.imports.hide_keys(data);
     migration.log.end(env, import.name, "failed", why);
     if clients.of(import.sender).is_some() {

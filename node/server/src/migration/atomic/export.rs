@@ -6,15 +6,13 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use base::{NodeId, Random, Slot};
-use cluster::{Cluster, MoveNote, SlotSet};
+use base::{NodeId, Slot};
+use cluster::{MoveNote, SlotSet};
 use runtime::executor;
 use runtime::log::{notice, warning};
 use store::Databases;
 
 use crate::core::Core;
-use crate::keyspace::Data;
-use crate::migration::Migration;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::grant::Grant;
 use crate::migration::atomic::link::{Link, establish_command, log_in_to};
@@ -23,8 +21,6 @@ use crate::migration::atomic::role_forbids_migration;
 use crate::migration::atomic::sender::Sender;
 use crate::migration::atomic::to_redis::RedisRequest;
 use crate::migration::log::{Direction, MigrationJob, random_name};
-use crate::process::env::Env;
-use crate::replication::Replication;
 use crate::scripts::spawn_between_scripts;
 
 /// How often to check whether the keys that have left are freed.
@@ -32,24 +28,11 @@ const FREED_POLL: Duration = Duration::from_millis(10);
 
 const ASK_AT_REDIS: &str = "The target is a Redis node: run CLUSTER MIGRATION IMPORT on it";
 
-view! {
-    /// The steps of an export that do not wait.
-    pub struct Exporter<'a> {
-        env: &'a Env,
-        random: &'a mut Random,
-        cluster: &'a mut Cluster,
-        data: &'a Data,
-        replication: &'a mut Replication,
-        migration: &'a mut Migration,
-    }
-    pub fn exporter(&mut self);
-}
-
 /// Starts moving `slots` to the node `target`, which is in another process or cannot take over tables. A Redis node
 /// must have `asked` for them.
 pub fn begin_export(core: &mut Core, slots: SlotSet, target: NodeId, asked: Option<RedisRequest>) {
     let numbers: Vec<Slot> = slots.iter().collect();
-    let name = core.exporter().begin(slots, target, asked.as_ref().map(|request| request.name));
+    let name = register_export(core, slots, target, asked.as_ref().map(|request| request.name));
     notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
     core.update_event_recording();
     spawn_between_scripts(core, move |core| async move {
@@ -69,7 +52,7 @@ fn end_export(
     is_paused: bool,
     outcome: Result<(), MigrationError>,
 ) {
-    let Exporter { env, cluster, migration, .. } = core.exporter();
+    let Core { env, cluster, migration, .. } = core;
     migration.exports.end(name);
     cluster.end_grant(slots, env.bus_now());
     core.cluster_changed();
@@ -88,61 +71,59 @@ fn end_export(
         "" => notice!("Slot migration {name} finished. State: {state}"),
         why => warning!("Slot migration {name} finished. State: {state}, Message: {why}"),
     }
-    let Exporter { env, migration, .. } = core.exporter();
+    let Core { env, migration, .. } = core;
     migration.log.end(env, name, state, &message);
     core.serve_blocked();
 }
 
-impl Exporter<'_> {
-    /// Adds an export of `slots`, and returns its name. A Redis target has chosen one.
-    fn begin(&mut self, slots: SlotSet, target: NodeId, name_at_redis: Option<NodeId>) -> NodeId {
-        let name = name_at_redis.unwrap_or_else(|| random_name(self.random));
-        let job = MigrationJob::new(name, Direction::Export, &slots, self.cluster.my_id(), target);
-        self.migration.log.begin(self.env, job, "connecting");
-        let peer = match self.cluster.find_node(target) {
-            Some(node) if node.sibling || node.is_ringmaster => Peer::Ringmaster,
-            _ if name_at_redis.is_some() => Peer::Redis,
-            _ => Peer::Valkey,
-        };
-        let changes_max = match self.env.config().limits.client_output_buffer_limit[1].hard_bytes {
-            0 => usize::MAX,
-            limit_of_replicas => limit_of_replicas as usize,
-        };
-        self.migration.exports.begin(name, slots, Outbox::new(peer, changes_max));
-        name
-    }
+/// Adds an export of `slots`, and returns its name. A Redis target has chosen one.
+fn register_export(core: &mut Core, slots: SlotSet, target: NodeId, name_at_redis: Option<NodeId>) -> NodeId {
+    let name = name_at_redis.unwrap_or_else(|| random_name(&mut core.random));
+    let job = MigrationJob::new(name, Direction::Export, &slots, core.cluster.my_id(), target);
+    core.migration.log.begin(&core.env, job, "connecting");
+    let peer = match core.cluster.find_node(target) {
+        Some(node) if node.sibling || node.is_ringmaster => Peer::Ringmaster,
+        _ if name_at_redis.is_some() => Peer::Redis,
+        _ => Peer::Valkey,
+    };
+    let changes_max = match core.env.config().limits.client_output_buffer_limit[1].hard_bytes {
+        0 => usize::MAX,
+        limit_of_replicas => limit_of_replicas as usize,
+    };
+    core.migration.exports.begin(name, slots, Outbox::new(peer, changes_max));
+    name
+}
 
-    /// Records the new state of an export. Fails if it must stop, or if this node is no longer a master that owns all
-    /// its slots.
-    fn enter(&mut self, name: NodeId, state: &'static str) -> Result<(), MigrationError> {
-        self.migration.exports.check(name)?;
-        let Some(slots) = self.migration.exports.slots(name) else { return Err(MigrationError::Cancelled) };
-        if !slots.iter().all(|slot| self.cluster.serves(slot)) {
-            return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
-        }
-        if let Some(why) = role_forbids_migration(self.cluster) {
-            return Err(MigrationError::Failed(why.into()));
-        }
-        self.migration.log.set_state(self.env, name, state);
-        Ok(())
+/// Records the new state of an export. Fails if it must stop, or if this node is no longer a master that owns all
+/// its slots.
+fn enter_export_phase(core: &mut Core, name: NodeId, state: &'static str) -> Result<(), MigrationError> {
+    core.migration.exports.check(name)?;
+    let Some(slots) = core.migration.exports.slots(name) else { return Err(MigrationError::Cancelled) };
+    if !slots.iter().all(|slot| core.cluster.serves(slot)) {
+        return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
     }
+    if let Some(why) = role_forbids_migration(&mut core.cluster) {
+        return Err(MigrationError::Failed(why.into()));
+    }
+    core.migration.log.set_state(&core.env, name, state);
+    Ok(())
+}
 
-    /// Sends a note to the replicas, and returns the offset at which they have it.
-    pub(super) fn tell_replicas(&mut self, note: MoveNote, slots: &SlotSet) -> u64 {
-        if let MoveNote::Granted(_) = note {
-            self.cluster.note_announced_grant(slots);
-        }
-        self.replication.send_move_note(self.cluster, note, slots)
+/// Sends a note to the replicas, and returns the offset at which they have it.
+pub(super) fn tell_replicas_of_export(core: &mut Core, note: MoveNote, slots: &SlotSet) -> u64 {
+    if let MoveNote::Granted(_) = note {
+        core.cluster.note_announced_grant(slots);
     }
+    core.replication.send_move_note(&mut core.cluster, note, slots)
+}
 
-    /// Calls `work` with what the export has to send, and with the keys. Fails if the export must stop.
-    pub(super) fn with_outbox<T>(
-        &mut self,
-        name: NodeId,
-        work: impl FnOnce(&mut Outbox, &Databases) -> T,
-    ) -> Result<T, MigrationError> {
-        Ok(work(self.migration.exports.outbox(name)?, self.data.keys()))
-    }
+/// Calls `work` with what the export has to send, and with the keys. Fails if the export must stop.
+pub(super) fn with_export_outbox<T>(
+    core: &mut Core,
+    name: NodeId,
+    work: impl FnOnce(&mut Outbox, &Databases) -> T,
+) -> Result<T, MigrationError> {
+    Ok(work(core.migration.exports.outbox(name)?, core.data.keys()))
 }
 
 /// An export that is running.
@@ -227,7 +208,7 @@ impl Task {
 
     /// Checks that the export may continue, and records its new state.
     fn enter(&self, state: &'static str) -> Result<(), MigrationError> {
-        self.core.borrow_mut().exporter().enter(self.name, state)
+        enter_export_phase(&mut self.core.borrow_mut(), self.name, state)
     }
 
     async fn connect(&self) -> Result<Link, MigrationError> {

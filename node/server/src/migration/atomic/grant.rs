@@ -12,6 +12,7 @@ use runtime::executor;
 
 use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
+use crate::migration::atomic::export::tell_replicas_of_export;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::replicas::replicas_reach;
@@ -52,7 +53,7 @@ impl Grant<'_> {
     }
 
     fn send_note(&self, note: MoveNote) -> u64 {
-        self.core.borrow_mut().exporter().tell_replicas(note, &self.slots.iter().copied().collect())
+        tell_replicas_of_export(&mut self.core.borrow_mut(), note, &self.slots.iter().copied().collect())
     }
 
     async fn replicas_reach(&self, offset: u64, latest: Instant) -> Result<(), MigrationError> {

@@ -16,7 +16,7 @@ use runtime::log::{notice, warning};
 use crate::client::connection::Client;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
-use crate::keyspace::{self, Data};
+use crate::keyspace::{self};
 use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
@@ -26,9 +26,9 @@ use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migr
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
-use crate::replication::Replication;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::scripts::spawn_between_scripts;
+use crate::storage::store_imported_slots;
 
 const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the source node");
 
@@ -39,18 +39,6 @@ const BUSY: Error = Error::new("ERR Slot is already being imported on the target
 /// How often to check whether a claim is on disk.
 const SAVED_POLL: Duration = Duration::from_micros(500);
 
-view! {
-    /// Takes an import from its first step to the claim.
-    pub struct Importer<'a> {
-        env: &'a Env,
-        cluster: &'a mut Cluster,
-        data: &'a mut Data,
-        replication: &'a mut Replication,
-        migration: &'a mut Migration,
-    }
-    pub fn importer(&mut self);
-}
-
 /// What follows from a word of the source.
 enum Step {
     Respond(&'static str),
@@ -58,71 +46,69 @@ enum Step {
     Fail(&'static str),
 }
 
-impl Importer<'_> {
+impl Migration {
     /// Fails if this node cannot import `slots` from `source`.
-    fn check(&self, source: NodeId, slots: &SlotSet) -> CommandResult {
-        if !self.cluster.myself().is_master() {
+    fn check_import(&self, cluster: &Cluster, source: NodeId, slots: &SlotSet) -> CommandResult {
+        if !cluster.myself().is_master() {
             return Err(NOT_A_MASTER);
         }
-        if let Some(why) = role_forbids_migration(self.cluster) {
+        if let Some(why) = role_forbids_migration(cluster) {
             return Err(Error::text(format!("ERR {why}")));
         }
-        if self.cluster.find_node(source).is_none() {
+        if cluster.find_node(source).is_none() {
             return Err(UNKNOWN_SOURCE);
         }
-        if !owns_all(self.cluster, source, slots) {
+        if !owns_all(cluster, source, slots) {
             return Err(WRONG_OWNER);
         }
-        if slots.iter().any(|slot| self.cluster.importing_from(slot).is_some()) {
+        if slots.iter().any(|slot| cluster.importing_from(slot).is_some()) {
             return Err(MANUAL_MIGRATION); // This node already has keys of the slot that exist nowhere else.
         }
-        if slots.iter().any(|slot| self.migration.is_importing(slot)) { Err(BUSY) } else { Ok(()) }
-    }
-
-    /// Adds an import, and hides the keys that it will bring.
-    fn begin(&mut self, sender: SessionId, name: NodeId, source: NodeId, slots: SlotSet) {
-        // An import that this node asked for keeps the name that its client was given.
-        let name = self.migration.log.requested(source, &slots).unwrap_or(name);
-        let job = MigrationJob::new(name, Direction::Import, &slots, source, self.cluster.my_id());
-        self.migration.log.begin(self.env, job, "receiving-snapshot");
-        notice!(
-            "Slot migration {name} started: importing {} slots from node {source}.",
-            slots.iter().count()
-        );
-        self.migration.imports.add(Import { name, source, slots, sender, progress: Progress::default() });
-        self.migration.imports.hide_keys(self.data);
-    }
-
-    /// Asks the replicas to acknowledge the keys that `sender` has sent, and tells them when these are all. Returns the
-    /// offset that they must reach, unless there are no replicas.
-    pub(super) fn ask_replicas(&mut self, sender: SessionId) -> Option<u64> {
-        let import = self.migration.imports.of(sender).filter(|_| self.cluster.has_replicas())?;
-        Some(match import.progress.is_complete() {
-            true => {
-                self.replication.send_move_note(self.cluster, MoveNote::Offered(import.source), &import.slots)
-            }
-            false => self.replication.ask_for_offset(),
-        })
+        if slots.iter().any(|slot| self.is_importing(slot)) { Err(BUSY) } else { Ok(()) }
     }
 
     /// Records that `sender` has sent `word`. `None` if its import has ended.
-    fn advance(&mut self, sender: SessionId, word: &str) -> Option<Step> {
-        let (Import { name, progress, .. }, now_ms) =
-            (self.migration.imports.of_mut(sender)?, self.env.now_ms());
+    fn advance_import(&mut self, env: &Env, sender: SessionId, word: &str) -> Option<Step> {
+        let (Import { name, progress, .. }, now_ms) = (self.imports.of_mut(sender)?, env.now_ms());
         if progress.is_granted_by(word) {
             // The source grants the slots in the first half of its pause. This check uses up at most another quarter,
             // which leaves a quarter for the claim to reach the source.
-            let is_late = progress.waited_ms(now_ms) > self.env.config().cluster.manual_failover_timeout / 4;
+            let is_late = progress.waited_ms(now_ms) > env.config().cluster.manual_failover_timeout / 4;
             return Some(if is_late { Step::Fail("Slots were granted too late") } else { Step::Claim });
         }
         let Some((state, response)) = progress.advance(word, now_ms) else {
             return Some(Step::Fail("Unexpected state machine transition"));
         };
         if let Some(state) = state {
-            self.migration.log.set_state(self.env, *name, state);
+            self.log.set_state(env, *name, state);
         }
         Some(Step::Respond(response))
     }
+}
+
+/// Adds an import, and hides the keys that it will bring.
+fn register_import(core: &mut Core, sender: SessionId, name: NodeId, source: NodeId, slots: SlotSet) {
+    // An import that this node asked for keeps the name that its client was given.
+    let name = core.migration.log.requested(source, &slots).unwrap_or(name);
+    let job = MigrationJob::new(name, Direction::Import, &slots, source, core.cluster.my_id());
+    core.migration.log.begin(&core.env, job, "receiving-snapshot");
+    notice!("Slot migration {name} started: importing {} slots from node {source}.", slots.iter().count());
+    core.migration.imports.add(Import { name, source, slots, sender, progress: Progress::default() });
+    core.migration.imports.hide_keys(&mut core.data);
+}
+
+/// Asks the replicas to acknowledge the keys that `sender` has sent, and tells them when these are all. Returns the
+/// offset that they must reach, unless there are no replicas.
+pub(super) fn ask_replicas(core: &mut Core, sender: SessionId) -> Option<u64> {
+    let import = core.migration.imports.of(sender).filter(|_| core.cluster.has_replicas())?;
+    Some(match import.progress.is_complete() {
+        true => core.replication.send_move_note(
+            &mut core.cluster,
+            MoveNote::Offered(import.source),
+            &import.slots,
+        ),
+        false => core.replication.ask_for_offset(),
+    })
 }
 
 /// CLUSTER SYNCSLOTS ESTABLISH: from now on, `client` is the node `source` and sends the keys of `slots`.
@@ -133,16 +119,16 @@ pub fn begin_import(
     source: NodeId,
     slots: SlotSet,
 ) -> CommandResult {
-    core.importer().check(source, &slots)?;
+    core.migration.check_import(&core.cluster, source, &slots)?;
     if client.is_importing() {
         return Err(BUSY);
     }
-    let Importer { cluster, replication, .. } = core.importer();
+    let Core { cluster, replication, .. } = core;
     if cluster.forget_offers(&slots) {
         replication.send_move_note(cluster, MoveNote::Dropped, &slots);
     }
     keyspace::delete_slots(core, &slots);
-    core.importer().begin(client.session(), name, source, slots);
+    register_import(core, client.session(), name, source, slots);
     client.begin_import();
     client.reply_mut().ok();
     Ok(())
@@ -150,7 +136,7 @@ pub fn begin_import(
 
 /// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH.
 pub fn advance_import(core: &mut Core, client: &mut Client, word: &str) {
-    match core.importer().advance(client.session(), word) {
+    match core.migration.advance_import(&core.env, client.session(), word) {
         None => client.shut(),
         Some(Step::Fail(why)) => fail_import(core, client, why),
         Some(Step::Claim) => claim_import(core, client),
@@ -168,22 +154,22 @@ pub fn advance_import(core: &mut Core, client: &mut Client, word: &str) {
 /// Claims the slots, which the source has granted while its writes are paused.
 fn claim_import(core: &mut Core, client: &mut Client) {
     fail_hopeless_imports(core);
-    if !core.slot_files().sync_imported_keys() {
+    if !core.aof.sync_imported_keys() {
         return fail_import(core, client, NOT_LOGGED);
     }
-    let Importer { data, migration, .. } = core.importer();
+    let Core { data, migration, .. } = core;
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
     client.end_import();
     migration.imports.hide_keys(data);
     let from_sibling = core.mesh.core_of(import.source).is_some();
-    core.slot_files().store_imported_slots(from_sibling);
-    let Importer { env, cluster, replication, .. } = core.importer();
+    store_imported_slots(core, from_sibling);
+    let Core { env, cluster, replication, .. } = core;
     replication.end_offer(&import.slots);
     cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
     core.cluster_changed();
     hold_until_saved(core, import.slots);
     notice!("Slot migration {} completed: this node serves the slots now.", import.name);
-    let Importer { env, migration, .. } = core.importer();
+    let Core { env, migration, .. } = core;
     migration.log.end(env, import.name, "success", "");
 }
 
@@ -191,13 +177,13 @@ fn claim_import(core: &mut Core, client: &mut Client) {
 /// the slots again, and a transaction with another core would lack its share here.
 fn hold_until_saved(core: &mut Core, slots: SlotSet) {
     core.node.hold_replies_until_saved();
-    slots.iter().for_each(|slot| core.importer().migration.migrate.migrating_keys.block_writes(slot));
+    slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.block_writes(slot));
     spawn_between_scripts(core, move |core| async move {
         while core.borrow().node.has_unsaved_claim() {
             executor::sleep(SAVED_POLL).await;
         }
         let core = &mut *core.borrow_mut();
-        slots.iter().for_each(|slot| core.importer().migration.migrate.migrating_keys.allow_writes(slot));
+        slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.allow_writes(slot));
         core.resume_paused();
         core.serve_blocked();
     });

@@ -46,13 +46,16 @@ fn begin_saving_import(core: &mut Core, sender: SessionId, response: &'static st
         core.migration.imports.of(sender).filter(|import| core.mesh.core_of(import.source).is_none());
     let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
     let holding = Holding::whole(core.env.process().commits().next_stamp(), import.slots.clone());
-    let id = core.snapshotter().begin(SnapshotOptions {
-        slots: Some(storage::slots_where(|slot| holding.slots.contains(slot))),
-        aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
-        functions: Vec::new(),
-        // Whatever cuts it short fails the import.
-        on_flush: OnFlush::Truncate,
-    });
+    let id = storage::begin_snapshot(
+        core,
+        SnapshotOptions {
+            slots: Some(storage::slots_where(|slot| holding.slots.contains(slot))),
+            aux: vec![(Holding::FIELD, holding.to_text().into_bytes())],
+            functions: Vec::new(),
+            // Whatever cuts it short fails the import.
+            on_flush: OnFlush::Truncate,
+        },
+    );
     let path = core.env.folder().join(dumps::moved_name(&storage::rdb_file(&core.env), holding.stamp));
     core.spawn(move |core| async move {
         let is_saved = future::or(save(&core, id, sender, &path), keep_alive(&core, sender)).await;
@@ -115,7 +118,7 @@ async fn save(core: &RefCell<Core>, id: SnapshotId, sender: SessionId, path: &Pa
         storage::temporary_path(&core.borrow().env, &core.borrow().cluster, "temp", id.number(), "rdb");
     let incremental = core.borrow().env.config().persistence.rdb_save_incremental_fsync;
     let written = storage::write_temporary(core, id, &temporary, incremental).await;
-    core.borrow_mut().snapshotter().end(id);
+    storage::end_snapshot(&mut core.borrow_mut(), id);
     let is_whole = written.is_ok() && core.borrow().migration.imports.of(sender).is_some();
     // On the helper thread, so after any removal of files that was decided before the import began.
     let is_saved = is_whole && executor::rename(&temporary, path).await.is_ok();

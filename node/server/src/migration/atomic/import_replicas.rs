@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
+use crate::migration::atomic::import::ask_replicas;
 use crate::migration::atomic::import_file::{begin_storing_import, fail_unsaved_import, tell_source};
 use crate::migration::replicas::replicas_reach;
 use crate::process::session::SessionId;
@@ -19,7 +20,7 @@ pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'
     if response == "ACK" {
         return false;
     }
-    let Some(offset) = core.importer().ask_replicas(sender) else { return false };
+    let Some(offset) = ask_replicas(core, sender) else { return false };
     let deadline =
         Instant::now() + Duration::from_secs(u64::from(core.env.config().replication.repl_timeout));
     spawn_between_scripts(core, move |core| async move {

@@ -4,42 +4,29 @@
 use std::cell::RefCell;
 use std::time::{Duration, Instant};
 
-use base::{NodeId, Random};
-use cluster::{Cluster, SlotSet};
+use base::NodeId;
+use cluster::SlotSet;
 use runtime::executor;
 
 use crate::core::Core;
-use crate::migration::Migration;
 use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::from_redis::import_from_redis;
 use crate::migration::atomic::link::{log_in_to, range_words};
 use crate::migration::log::{Direction, MigrationJob, REQUESTED, random_name};
-use crate::process::env::Env;
 
 /// Time between two checks of whether the source has begun.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-view! {
-    /// Keeps a request for slots in the log, until the import takes its place.
-    pub struct SlotRequester<'a> {
-        env: &'a Env,
-        random: &'a mut Random,
-        cluster: &'a Cluster,
-        migration: &'a mut Migration,
-    }
-    pub fn slot_requester(&mut self);
-}
-
 /// Asks `source` for `slots`. Returns the name of the migration on this node.
 pub fn request_import(core: &mut Core, slots: SlotSet, source: NodeId) -> NodeId {
-    let SlotRequester { env, random, cluster, migration } = core.slot_requester();
+    let Core { env, random, cluster, migration, .. } = core;
     let name = random_name(random);
     let job = MigrationJob::new(name, Direction::Import, &slots, source, cluster.my_id());
     migration.log.begin(env, job, REQUESTED);
     core.spawn(move |core| async move {
         let (state, why) = final_state(request(&core, &slots, source, name).await);
-        let mut core = core.borrow_mut();
-        let SlotRequester { env, migration, .. } = core.slot_requester();
+        let core = &mut *core.borrow_mut();
+        let Core { env, migration, .. } = core;
         if migration.log.requested(source, &slots) == Some(name) {
             migration.log.end(env, name, state, &why);
         }

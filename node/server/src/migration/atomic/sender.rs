@@ -11,6 +11,7 @@ use store::DbIndex;
 
 use crate::core::Core;
 use crate::eviction;
+use crate::migration::atomic::export::with_export_outbox;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
@@ -239,6 +240,6 @@ impl<'a> Sender<'a> {
         &self,
         work: impl FnOnce(&mut Outbox, &store::Databases) -> T,
     ) -> Result<T, MigrationError> {
-        self.core.borrow_mut().exporter().with_outbox(self.name, work)
+        with_export_outbox(&mut self.core.borrow_mut(), self.name, work)
     }
 }

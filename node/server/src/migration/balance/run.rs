@@ -12,20 +12,14 @@
 
 use base::Slot;
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use config::SlotBalance;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::migration::Migration;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
 use crate::migration::handover::move_slots;
-use crate::process::env::Env;
-use crate::storage::Saves;
-use crate::telemetry::Telemetry;
 
 /// How many measurements to wait after a move.
 const COOLDOWN: u32 = 5;
@@ -33,23 +27,10 @@ const COOLDOWN: u32 = 5;
 /// How many measurements to wait after a move that failed or was only advised.
 const COOLDOWN_FAILED: u32 = 60;
 
-view! {
-    /// Measures the load of a core, and decides which slots it gives away.
-    pub struct Balancer<'a> {
-        env: &'a Env,
-        telemetry: &'a Telemetry,
-        mesh: &'a mut Mesh,
-        cluster: &'a Cluster,
-        saves: &'a Saves,
-        migration: &'a mut Migration,
-    }
-    pub fn balancer(&mut self);
-}
-
 /// Measures the load, and moves slots if necessary. Called once a second.
 pub fn balance_slots(core: &mut Core) {
     let may_move = !core.shutdown_forbids_moves();
-    let Some(Move { to, slots, reason, .. }) = core.balancer().next_move(may_move) else { return };
+    let Some(Move { to, slots, reason, .. }) = next_move(core, may_move) else { return };
     probe::mark(Mark::BalanceMovesSlots);
     core.close_gate();
     let (count, id) = (slots.len(), core.mesh.node_ids()[to]);
@@ -64,71 +45,70 @@ pub fn balance_slots(core: &mut Core) {
     }
 }
 
-impl Balancer<'_> {
-    /// Takes a measurement and reports it to the siblings. Returns the move that is due now, if `may_move`.
-    fn next_move(&mut self, may_move: bool) -> Option<Move> {
-        if self.env.config().ringmaster.slot_balance == SlotBalance::Off || self.mesh.node_ids().len() < 2 {
-            return None;
-        }
-        let mine = self.slot_costs();
-        let load = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
-        let is_known = self.migration.balance.core_cost.is_known();
-        let load = (self.cluster.myself().is_master() && is_known).then_some(load);
-        self.mesh.send_to_all(|| Message::Load(load));
-        self.migration.record_load(self.env.index(), load);
-        // A save would have to write the leaving slots at once, while clients wait.
-        if self.migration.balance.count_cooldown() || self.saves.running().is_some() || !may_move {
-            return None;
-        }
-        let loads = self.known_loads();
-        let is_near =
-            |core: usize| self.env.process().cores()[core].numa_node() == self.env.location().numa_node();
-        let plan = load.and_then(|_| plan::plan(usize::from(self.env.index()), &loads, &mine, is_near));
-        self.migration.balance.confirm(plan).filter(|plan| self.admit(plan))
+/// Takes a measurement and reports it to the siblings. Returns the move that is due now, if `may_move`.
+fn next_move(core: &mut Core, may_move: bool) -> Option<Move> {
+    if core.env.config().ringmaster.slot_balance == SlotBalance::Off || core.mesh.node_ids().len() < 2 {
+        return None;
     }
+    let mine = slot_costs(core);
+    let load = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
+    let is_known = core.migration.balance.core_cost.is_known();
+    let load = (core.cluster.myself().is_master() && is_known).then_some(load);
+    core.mesh.send_to_all(|| Message::Load(load));
+    core.migration.record_load(core.env.index(), load);
+    // A save would have to write the leaving slots at once, while clients wait.
+    if core.migration.balance.count_cooldown() || core.saves.running().is_some() || !may_move {
+        return None;
+    }
+    let loads = known_loads(core);
+    let is_near = |core_index: usize| {
+        core.env.process().cores()[core_index].numa_node() == core.env.location().numa_node()
+    };
+    let plan = load.and_then(|_| plan::plan(usize::from(core.env.index()), &loads, &mine, is_near));
+    core.migration.balance.confirm(plan).filter(|plan| admit_move(core, plan))
+}
 
-    /// The loads of all cores, without those that are not in the cluster yet.
-    fn known_loads(&self) -> Vec<Option<CoreLoad>> {
-        let is_known = |core: usize| {
-            self.mesh.node_ids().get(core).is_some_and(|id| self.cluster.find_node(*id).is_some())
-        };
-        let loads = self.migration.balance.loads().iter().enumerate();
-        loads.map(|(core, load)| load.filter(|_| is_known(core))).collect()
-    }
+/// The loads of all cores, without those that are not in the cluster yet.
+fn known_loads(core: &Core) -> Vec<Option<CoreLoad>> {
+    let is_known = |core_index: usize| {
+        core.mesh.node_ids().get(core_index).is_some_and(|id| core.cluster.find_node(*id).is_some())
+    };
+    let loads = core.migration.balance.loads().iter().enumerate();
+    loads.map(|(core, load)| load.filter(|_| is_known(core))).collect()
+}
 
-    /// The slots of this core, each with its cost in microseconds of CPU time per second.
-    fn slot_costs(&mut self) -> Vec<(Slot, u64)> {
-        let (cluster, balance) = (self.cluster, &mut self.migration.balance);
-        let (mut costs, mut same) = (Vec::new(), true);
-        for slot in Slot::all() {
-            let is_mine = cluster.owner(slot) == cluster::Owner::Me;
-            let average = balance.measure_slot(slot, self.telemetry.slot_cost(slot), is_mine);
-            if is_mine {
-                costs.push((slot, average.cost));
-                same &= average.samples > 1;
-            }
+/// The slots of this core, each with its cost in microseconds of CPU time per second.
+fn slot_costs(core: &mut Core) -> Vec<(Slot, u64)> {
+    let (cluster, balance) = (&core.cluster, &mut core.migration.balance);
+    let (mut costs, mut same) = (Vec::new(), true);
+    for slot in Slot::all() {
+        let is_mine = cluster.owner(slot) == cluster::Owner::Me;
+        let average = balance.measure_slot(slot, core.telemetry.slot_cost(slot), is_mine);
+        if is_mine {
+            costs.push((slot, average.cost));
+            same &= average.samples > 1;
         }
-        balance.core_cost.measure(
-            (self.telemetry.cpu_us(), self.telemetry.cross_core_commands()),
-            costs.len(),
-            same,
-        );
-        let sum: f32 = costs.iter().map(|(_, cost)| cost).sum();
-        let scale = if sum > 0.0 { balance.core_cost.slots_cost(sum) / sum } else { 0.0 };
-        costs.into_iter().map(|(slot, cost)| (slot, (cost * scale) as u64)).collect()
     }
+    balance.core_cost.measure(
+        (core.telemetry.cpu_us(), core.telemetry.cross_core_commands()),
+        costs.len(),
+        same,
+    );
+    let sum: f32 = costs.iter().map(|(_, cost)| cost).sum();
+    let scale = if sum > 0.0 { balance.core_cost.slots_cost(sum) / sum } else { 0.0 };
+    costs.into_iter().map(|(slot, cost)| (slot, (cost * scale) as u64)).collect()
+}
 
-    /// Whether the configuration lets `plan` be carried out now. Either way a pause follows.
-    fn admit(&mut self, plan: &Move) -> bool {
-        let (config, balance) = (&self.env.config().ringmaster, &mut self.migration.balance);
-        if config.slot_balance == SlotBalance::Advise {
-            let Move { to, slots, reason, .. } = plan;
-            let (count, id) = (slots.len(), self.mesh.node_ids()[*to]);
-            notice!("slot-balance advises: {count} slots to core {to} ({id}): {reason}");
-            balance.cool_down(COOLDOWN_FAILED);
-            return false;
-        }
-        balance.cool_down(probe::limit(COOLDOWN, 1));
-        balance.count_move(self.env.now_ms(), config.slot_balance_moves_per_minute)
+/// Whether the configuration lets `plan` be carried out now. Either way a pause follows.
+fn admit_move(core: &mut Core, plan: &Move) -> bool {
+    let (config, balance) = (&core.env.config().ringmaster, &mut core.migration.balance);
+    if config.slot_balance == SlotBalance::Advise {
+        let Move { to, slots, reason, .. } = plan;
+        let (count, id) = (slots.len(), core.mesh.node_ids()[*to]);
+        notice!("slot-balance advises: {count} slots to core {to} ({id}): {reason}");
+        balance.cool_down(COOLDOWN_FAILED);
+        return false;
     }
+    balance.cool_down(probe::limit(COOLDOWN, 1));
+    balance.count_move(core.env.now_ms(), config.slot_balance_moves_per_minute)
 }

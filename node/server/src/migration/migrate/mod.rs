@@ -33,7 +33,7 @@ use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
 pub use self::cancel::{await_other_holder, report_keys};
-pub use self::reshard_tools::note_listed_keys;
+pub use self::reshard_tools::{extra_keys, note_listed_keys};
 pub use self::senders::close_replaced_senders;
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::{migrates_to_sibling, moves_key_of_sibling};

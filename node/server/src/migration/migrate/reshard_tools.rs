@@ -14,10 +14,7 @@ use bytes::Bytes;
 use cluster::Cluster;
 
 use crate::core::Core;
-use crate::keyspace::Data;
-use crate::migration::Migration;
 use crate::migration::migrate::args::MigrateArgs;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 
 /// A client that asks for fewer keys may want to move only these.
@@ -46,20 +43,9 @@ impl ListedKeys {
     }
 }
 
-view! {
-    /// Recognizes the steps of a resharding tool. It looks at the keys of the selected database.
-    pub struct StepDetector<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        migration: &'a mut Migration,
-    }
-    pub fn step_detector(&mut self);
-}
-
 /// Remembers that CLUSTER GETKEYSINSLOT returned `count` keys of `slot` to `session`, if the slot is migrating.
 pub fn note_listed_keys(core: &mut Core, session: SessionId, slot: Slot, count: usize) {
-    let StepDetector { cluster, data, migration, .. } = core.step_detector();
+    let Core { cluster, data, migration, .. } = core;
     migration.migrate.expected_migrate = None;
     if count < STEP_MIN || cluster.migrating_to(slot).is_none() {
         return;
@@ -71,36 +57,33 @@ pub fn note_listed_keys(core: &mut Core, session: SessionId, slot: Slot, count: 
     }
 }
 
-impl StepDetector<'_> {
-    /// The keys to send along with those of `args`. Empty unless `session` migrates exactly the keys it was just
-    /// given.
-    pub fn extra_keys(&mut self, session: SessionId, args: &MigrateArgs) -> Vec<Bytes> {
-        let listed = self.migration.migrate.expected_migrate.take();
-        let is_step = listed.is_some_and(|listed| listed.are_named(session, args));
-        if !is_step || args.copy || !self.is_migrating_to(args.slot, &args.host, args.port) {
-            return Vec::new();
+/// The keys to send along with those of `args`. Empty unless `session` migrates exactly the keys it was just
+/// given.
+pub fn extra_keys(core: &mut Core, session: SessionId, args: &MigrateArgs) -> Vec<Bytes> {
+    let listed = core.migration.migrate.expected_migrate.take();
+    let is_step = listed.is_some_and(|listed| listed.are_named(session, args));
+    if !is_step || args.copy || !is_migrating_to(&core.cluster, args.slot, &args.host, args.port) {
+        return Vec::new();
+    }
+    let (named, mut bytes): (HashSet<&[u8]>, _) = (args.keys.iter().map(|key| &key[..]).collect(), 0);
+    let mut extra = Vec::new();
+    core.data.keys().keys_in_slot(args.slot, named.len() + KEYS_MAX, |entry| {
+        let memory = entry.memory_usage();
+        let fits =
+            memory <= KEY_BYTES_MAX && bytes + memory <= BYTES_MAX && !entry.is_expired(core.env.now_ms());
+        if fits && !named.contains(entry.key()) && !core.migration.holds_key(entry.key()) {
+            bytes += memory;
+            extra.push(Bytes::copy_from_slice(entry.key()));
         }
-        let (named, mut bytes): (HashSet<&[u8]>, _) = (args.keys.iter().map(|key| &key[..]).collect(), 0);
-        let mut extra = Vec::new();
-        self.data.keys().keys_in_slot(args.slot, named.len() + KEYS_MAX, |entry| {
-            let memory = entry.memory_usage();
-            let fits = memory <= KEY_BYTES_MAX
-                && bytes + memory <= BYTES_MAX
-                && !entry.is_expired(self.env.now_ms());
-            if fits && !named.contains(entry.key()) && !self.migration.holds_key(entry.key()) {
-                bytes += memory;
-                extra.push(Bytes::copy_from_slice(entry.key()));
-            }
-        });
-        extra
-    }
+    });
+    extra
+}
 
-    /// Whether `slot` is migrating to the node at this address.
-    fn is_migrating_to(&self, slot: Slot, host: &str, port: u16) -> bool {
-        let target = self.cluster.migrating_to(slot).and_then(|node| self.cluster.node(node));
-        target.is_some_and(|node| {
-            let address = &node.address;
-            address.ip == host && [address.ports.tcp, address.ports.tls].contains(&port)
-        })
-    }
+/// Whether `slot` is migrating to the node at this address.
+fn is_migrating_to(cluster: &Cluster, slot: Slot, host: &str, port: u16) -> bool {
+    let target = cluster.migrating_to(slot).and_then(|node| cluster.node(node));
+    target.is_some_and(|node| {
+        let address = &node.address;
+        address.ip == host && [address.ports.tcp, address.ports.tls].contains(&port)
+    })
 }

@@ -12,29 +12,11 @@ use commands::table::CommandRef;
 use commands::{Args, table};
 use store::DbIndex;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::push::Pusher;
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::process::env::Env;
-use crate::pubsub::interests::{SiblingInterests, update_interests};
-use crate::pubsub::monitor::{Monitors, line, sender};
-use crate::telemetry::Telemetry;
-
-view! {
-    /// Sends lines to the monitors of all cores.
-    pub struct MonitorFeed<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        clients: &'a mut Clients,
-        interests: &'a SiblingInterests,
-        monitors: &'a Monitors,
-    }
-    pub fn monitor_feed(&mut self);
-}
+use crate::pubsub::interests::update_interests;
+use crate::pubsub::monitor::{line, sender};
 
 /// Shows a client's command to the monitors. `core_index` is the one that runs it.
 #[inline]
@@ -46,7 +28,7 @@ pub fn notify_monitors(
     core_index: u16,
 ) {
     if core.monitors.are_fed() && is_shown(command) {
-        core.monitor_feed().feed(client.db(), &sender(client), command, args, core_index);
+        feed_monitors(core, client.db(), &sender(client), command, args, core_index);
     }
 }
 
@@ -60,15 +42,14 @@ pub fn notify_monitors_of_script(
     core_index: u16,
 ) {
     if core.monitors.are_fed() {
-        core.monitor_feed().feed(client.db(), &sender(client), command, args, core_index);
+        feed_monitors(core, client.db(), &sender(client), command, args, core_index);
     }
 }
 
 /// Shows a command that a script has called.
 pub fn notify_monitors_of_call(core: &mut Core, db: DbIndex, command: CommandRef, args: &Args<'_>) {
     if core.monitors.are_fed() && is_shown(command) {
-        let mut feed = core.monitor_feed();
-        feed.feed(db, "lua", command, args, feed.env.index());
+        feed_monitors(core, db, "lua", command, args, core.env.index());
     }
 }
 
@@ -81,26 +62,30 @@ pub fn forget_monitor(core: &mut Core, client: &mut Client) {
     }
 }
 
-impl MonitorFeed<'_> {
-    /// Shows a command of `sender` to the monitors on all cores. `core` is the one that runs it.
-    fn feed(&mut self, db: DbIndex, sender: &str, command: CommandRef, args: &Args<'_>, core: u16) {
-        let line = line(db, sender, command, args).into_bytes();
-        self.send_to_monitors(&line, core == self.env.index());
-        for sibling in self.mesh.siblings() {
-            let (wants, here) = (self.interests.of(sibling), sibling == core);
-            if wants.all_commands || (wants.commands && here) {
-                self.mesh.send(sibling, || Message::Monitored { line: line[..].into(), here });
-            }
+/// Shows a command of `sender` to the monitors on all cores. `core_index` is the one that runs it.
+fn feed_monitors(
+    core: &mut Core,
+    db: DbIndex,
+    sender: &str,
+    command: CommandRef,
+    args: &Args<'_>,
+    core_index: u16,
+) {
+    let line = line(db, sender, command, args).into_bytes();
+    send_to_monitors(core, &line, core_index == core.env.index());
+    for sibling in core.mesh.siblings() {
+        let (wants, here) = (core.interests.of(sibling), sibling == core_index);
+        if wants.all_commands || (wants.commands && here) {
+            core.mesh.send(sibling, || Message::Monitored { line: line[..].into(), here });
         }
     }
+}
 
-    /// Sends a line to this core's monitors. `here`: the command ran on this core.
-    pub fn send_to_monitors(&mut self, line: &[u8], here: bool) {
-        for client in self.monitors.receivers(here) {
-            let session = self.clients.session_at(client);
-            Pusher::new(self.env, self.telemetry, self.clients)
-                .push_to_client(session, |reply| reply.raw(line));
-        }
+/// Sends a line to this core's monitors. `here`: the command ran on this core.
+pub fn send_to_monitors(core: &mut Core, line: &[u8], here: bool) {
+    for client in core.monitors.receivers(here) {
+        let session = core.clients.session_at(client);
+        core.clients.push_to_client(&core.env, &mut core.telemetry, session, |reply| reply.raw(line));
     }
 }
 

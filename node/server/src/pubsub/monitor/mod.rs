@@ -11,7 +11,9 @@ use std::fmt::Write as _;
 
 use commands::Args;
 use commands::table::CommandRef;
-pub use feed::{forget_monitor, notify_monitors, notify_monitors_of_call, notify_monitors_of_script};
+pub use feed::{
+    forget_monitor, notify_monitors, notify_monitors_of_call, notify_monitors_of_script, send_to_monitors,
+};
 use runtime::clock;
 use store::DbIndex;
 

@@ -22,6 +22,7 @@ use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Filter;
+use crate::storage;
 use crate::storage::{pause_after_key, slots_where};
 
 /// The number of chunks that a core writes ahead.
@@ -80,7 +81,7 @@ impl JoinedSnapshot {
                 !filter.no_keys && (cluster.serves(slot) || cluster.importing_from(slot).is_some())
             };
             let (slots, queues) = (slots_where(is_here), queues.clone());
-            let id = core.snapshotter().begin_part(version, slots);
+            let id = storage::begin_snapshot_part(core, version, slots);
             core.spawn(move |core| write_part(core, id, queues));
             core.data.keys().of(0).map_or((0, 0), |keys| (keys.len() as u64, keys.expires_len() as u64))
         });
@@ -98,7 +99,7 @@ impl JoinedSnapshot {
         let functions = codes.open().into_iter().filter(|_| !filter.no_functions).map(Bytes::from).collect();
         let mut header = Vec::new();
         let file =
-            Joined::begin(core.snapshotter().file(version, aux, functions), keys, expires, &mut header);
+            Joined::begin(storage::snapshot_file(core, version, aux, functions), keys, expires, &mut header);
         JoinedSnapshot { queues, file, header, turns: (0..cores.len()).collect(), is_within_record: false }
     }
 
@@ -153,9 +154,9 @@ async fn write_part(core: Rc<RefCell<Core>>, id: SnapshotId, queues: Arc<Queues>
             continue;
         }
         bytes.clear();
-        let state = core.borrow_mut().snapshotter().pull(id, &mut bytes);
+        let state = storage::pull_snapshot(&mut core.borrow_mut(), id, &mut bytes);
         let is_boundary =
-            state != Pull::More || core.borrow_mut().snapshotter().reach_boundary(id, &mut bytes);
+            state != Pull::More || storage::reach_boundary(&mut core.borrow_mut(), id, &mut bytes);
         if let Some(queues) = queues.lock().as_mut() {
             queues[core_index].push_back(Chunk { bytes: Parcel::new(|| bytes.clone()), is_boundary, state });
         }
@@ -164,5 +165,5 @@ async fn write_part(core: Rc<RefCell<Core>>, id: SnapshotId, queues: Arc<Queues>
         }
         pause_after_key(&core, id).await;
     }
-    core.borrow_mut().snapshotter().end(id);
+    storage::end_snapshot(&mut core.borrow_mut(), id);
 }

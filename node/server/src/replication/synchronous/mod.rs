@@ -20,18 +20,14 @@ use runtime::log::warning;
 
 use self::members::{Joining, Review};
 use self::rounds::{Rounds, SILENCE_MS};
-use crate::client::held_replies::{HeldReplies, Source};
-use crate::client::pause::Pause;
+use crate::client::held_replies::Source;
+use crate::client::sockets::drop_unconfirmed_replies;
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::settings;
 use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::stream::GET_ACK;
 use crate::replication::{Replication, Scope};
-use crate::scripts::Scripting;
-use crate::storage::LoadState;
-use crate::telemetry::Telemetry;
 
 /// Time between two reviews of the members, ms.
 const REVIEW_MS: u64 = 20;
@@ -49,7 +45,7 @@ pub struct Synchronous {
     shard: NodeId,
     /// The mark that replies wait for.
     required: u64,
-    /// At the end of the last iteration: the counters of [`Confirmer::activity`], if commands on keys could not begin.
+    /// At the end of the last iteration: the counters of [`activity_of`], if commands on keys could not begin.
     when_shut: Option<(u64, u64)>,
     is_cut_off: bool,
 }
@@ -87,226 +83,208 @@ impl Replication {
     }
 }
 
-view! {
-    /// Tells the held replies what the replicas have confirmed.
-    pub struct Confirmer<'a> {
-        env: &'a Env,
-        telemetry: &'a Telemetry,
-        held_replies: &'a mut HeldReplies,
-        pause: &'a Pause,
-        cluster: &'a mut Cluster,
-        data: &'a Data,
-        scripting: &'a Scripting,
-        loading: &'a LoadState,
-        replication: &'a mut Replication,
-    }
-    pub fn confirmer(&mut self);
-}
-
 /// Called once per iteration, after its commands and before its replies are sent.
 #[inline]
 pub fn confirm_writes(core: &mut Core) {
-    let Confirmer { env, replication, .. } = core.confirmer();
+    let Core { env, replication, .. } = core;
     if !env.config().ringmaster.synchronous_replication
         && replication.synchronous.is_none()
         && !replication.has_lost_replies
     {
         return;
     }
-    core.confirmer().run();
-    if std::mem::take(&mut core.confirmer().replication.has_lost_replies) {
-        let Confirmer { data, scripting, .. } = core.confirmer();
+    advance_confirmation(core);
+    if std::mem::take(&mut core.replication.has_lost_replies) {
+        let Core { data, scripting, .. } = &*core;
         let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
-        core.sockets().drop_unconfirmed_replies(&unfinished);
+        drop_unconfirmed_replies(core, &unfinished);
     }
-    if core.confirmer().cluster.awaits_pause() {
-        core.confirmer().report_pause();
+    if core.cluster.awaits_pause() {
+        report_pause(core);
     }
-    if core.confirmer().cluster.has_effects() {
+    if core.cluster.has_effects() {
         core.cluster_changed();
     }
 }
 
-impl Confirmer<'_> {
-    /// Whether this core has keys that it must protect. An empty node that is about to join or to become a replica has none.
-    fn must_confirm(&self) -> bool {
-        let (cluster, myself) = (&*self.cluster, self.cluster.myself());
-        self.env.config().ringmaster.synchronous_replication
-            && myself.is_master()
-            && (myself.is_voter() || cluster.has_replicas() || cluster.has_open_slots())
-    }
+/// Whether this core has keys that it must protect. An empty node that is about to join or to become a replica has none.
+fn must_confirm(core: &Core) -> bool {
+    let (cluster, myself) = (&core.cluster, core.cluster.myself());
+    core.env.config().ringmaster.synchronous_replication
+        && myself.is_master()
+        && (myself.is_voter() || cluster.has_replicas() || cluster.has_open_slots())
+}
 
-    fn timeout_ms(&self) -> u64 {
-        self.env.config().ringmaster.synchronous_replication_timeout
-    }
+fn confirmation_timeout_ms(env: &Env) -> u64 {
+    env.config().ringmaster.synchronous_replication_timeout
+}
 
-    fn is_paused(&self) -> bool {
-        self.pause.is_for_failover(self.env.now_ms())
-    }
+fn is_paused(core: &Core) -> bool {
+    core.pause.is_for_failover(core.env.now_ms())
+}
 
-    /// Counters that change when a command uses keys.
-    fn activity(&self) -> (u64, u64) {
-        (self.data.changes(), self.telemetry.lookups())
-    }
+/// Counters that change when a command uses keys.
+fn activity_of(core: &Core) -> (u64, u64) {
+    (core.data.changes(), core.telemetry.lookups())
+}
 
-    /// See [`Synchronous::when_shut`].
-    fn when_shut(&self) -> Option<(u64, u64)> {
-        let is_shut = (self.is_paused() || !self.cluster.is_ok()) && !self.scripting.is_busy();
-        is_shut.then(|| self.activity())
-    }
+/// See [`Synchronous::when_shut`].
+fn when_shut(core: &Core) -> Option<(u64, u64)> {
+    let is_shut = (is_paused(core) || !core.cluster.is_ok()) && !core.scripting.is_busy();
+    is_shut.then(|| activity_of(core))
+}
 
-    fn run(&mut self) {
-        if !self.must_confirm() {
-            return self.stop_confirming();
+fn advance_confirmation(core: &mut Core) {
+    if !must_confirm(core) {
+        return stop_confirming(core);
+    }
+    // Read after the commands: a process that was stopped in between has lost its lease.
+    let now = core.env.bus_now();
+    let mut state = match core.replication.synchronous.take() {
+        Some(state) => state,
+        // A master that may have lost writes must not remove the replicas that have them.
+        None if core.loading.is_loading() || core.cluster.may_be_stale() => return,
+        None => begin_confirming(core, now),
+    };
+    state.rounds.set_time(now);
+    state.shard = core.cluster.myself().shard_id;
+    // The rest of a request that was admitted earlier may still run on a core that is shut.
+    let was_shut = std::mem::replace(&mut state.when_shut, when_shut(core));
+    let has_written = core.replication.has_new_writes && !state.is_cut_off;
+    let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut || has_written;
+    ask_for_confirmation(core, &mut state, tells_of_keys);
+    let has_too_few = now >= state.next_review_ms && review_in_sync_set(core, &mut state, now);
+    // A lone voter has accepted the smaller set already, which would release the replies that must be dropped.
+    if !has_too_few {
+        take_acknowledgements(core, &mut state, now);
+    }
+    let is_cut_off = state.rounds.overdue(2 * confirmation_timeout_ms(&core.env).max(SILENCE_MS)).is_some();
+    if std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off {
+        if is_cut_off {
+            warning!(
+                "Neither the in-sync replicas nor a majority of the primaries answer. Refusing commands on keys."
+            );
         }
-        // Read after the commands: a process that was stopped in between has lost its lease.
-        let now = self.env.bus_now();
-        let mut state = match self.replication.synchronous.take() {
-            Some(state) => state,
-            // A master that may have lost writes must not remove the replicas that have them.
-            None if self.loading.is_loading() || self.cluster.may_be_stale() => return,
-            None => self.begin(now),
-        };
-        state.rounds.set_time(now);
-        state.shard = self.cluster.myself().shard_id;
-        // The rest of a request that was admitted earlier may still run on a core that is shut.
-        let was_shut = std::mem::replace(&mut state.when_shut, self.when_shut());
-        let has_written = self.replication.has_new_writes && !state.is_cut_off;
-        let tells_of_keys = was_shut.is_none() || was_shut != state.when_shut || has_written;
-        self.ask(&mut state, tells_of_keys);
-        let has_too_few = now >= state.next_review_ms && self.review(&mut state, now);
-        // A lone voter has accepted the smaller set already, which would release the replies that must be dropped.
-        if !has_too_few {
-            self.take_acknowledgements(&mut state, now);
-        }
-        let is_cut_off = state.rounds.overdue(2 * self.timeout_ms().max(SILENCE_MS)).is_some();
-        if std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off {
-            if is_cut_off {
-                warning!(
-                    "Neither the in-sync replicas nor a majority of the primaries answer. Refusing commands on keys."
-                );
-            }
-            self.cluster.set_cut_off(is_cut_off, now);
-            state.when_shut = self.when_shut();
-        }
-        if (is_cut_off || has_too_few) && state.required > self.held_replies.passed(Source::Replicas) {
-            // The marks so far are passed without a confirmation, so later replies need a new round.
-            state.rounds.give_up_lease();
-            (state.required, self.replication.has_lost_replies) = (0, true);
-        }
-        self.held_replies.require(Source::Replicas, state.required);
-        self.replication.synchronous = Some(state);
+        core.cluster.set_cut_off(is_cut_off, now);
+        state.when_shut = when_shut(core);
     }
+    if (is_cut_off || has_too_few) && state.required > core.held_replies.passed(Source::Replicas) {
+        // The marks so far are passed without a confirmation, so later replies need a new round.
+        state.rounds.give_up_lease();
+        (state.required, core.replication.has_lost_replies) = (0, true);
+    }
+    core.held_replies.require(Source::Replicas, state.required);
+    core.replication.synchronous = Some(state);
+}
 
-    fn begin(&mut self, now: u64) -> Box<Synchronous> {
-        // Whatever this node has now, a replica may lack.
-        self.replication.has_new_writes = true;
-        Box::new(Synchronous {
-            rounds: Rounds::new(self.held_replies.passed(Source::Replicas), now),
-            joining: Joining::default(),
-            members: 0,
-            is_alone: false,
-            next_review_ms: now,
-            shard: self.cluster.myself().shard_id,
-            required: 0,
-            when_shut: self.when_shut(),
-            is_cut_off: false,
-        })
-    }
+fn begin_confirming(core: &mut Core, now: u64) -> Box<Synchronous> {
+    // Whatever this node has now, a replica may lack.
+    core.replication.has_new_writes = true;
+    Box::new(Synchronous {
+        rounds: Rounds::new(core.held_replies.passed(Source::Replicas), now),
+        joining: Joining::default(),
+        members: 0,
+        is_alone: false,
+        next_review_ms: now,
+        shard: core.cluster.myself().shard_id,
+        required: 0,
+        when_shut: when_shut(core),
+        is_cut_off: false,
+    })
+}
 
-    /// Called when the mode is turned off, and when this node is no longer the master of its keys.
-    pub fn stop_confirming(&mut self) {
-        let Some(mut state) = self.replication.synchronous.take() else { return };
-        let (now, passed) = (self.env.bus_now(), self.held_replies.passed(Source::Replicas));
-        state.rounds.set_time(now);
-        let is_confirmed = !self.replication.has_new_writes
-            && state.rounds.had_lease_within(0)
-            && state.rounds.needed() <= passed;
-        let has_unconfirmed =
-            state.required > passed || state.when_shut != Some(self.activity()) && !is_confirmed;
-        // Keys that have moved away have taken their writes with them, unless another master had the slots by then.
-        let myself = self.cluster.myself();
-        let was_undisputed = state.is_alone || state.rounds.had_lease_within(self.timeout_ms());
-        let is_replaced = myself.is_replica() && myself.shard_id == state.shard || !was_undisputed;
-        self.held_replies.require(Source::Replicas, 0);
-        if has_unconfirmed && is_replaced && self.env.config().ringmaster.synchronous_replication {
-            self.replication.has_lost_replies = true;
-        } else {
-            self.held_replies.pass_all(Source::Replicas);
-        }
-        if state.is_cut_off {
-            self.cluster.set_cut_off(false, now);
-        }
+/// Called when the mode is turned off, and when this node is no longer the master of its keys.
+pub fn stop_confirming(core: &mut Core) {
+    let Some(mut state) = core.replication.synchronous.take() else { return };
+    let (now, passed) = (core.env.bus_now(), core.held_replies.passed(Source::Replicas));
+    state.rounds.set_time(now);
+    let is_confirmed = !core.replication.has_new_writes
+        && state.rounds.had_lease_within(0)
+        && state.rounds.needed() <= passed;
+    let has_unconfirmed =
+        state.required > passed || state.when_shut != Some(activity_of(core)) && !is_confirmed;
+    // Keys that have moved away have taken their writes with them, unless another master had the slots by then.
+    let myself = core.cluster.myself();
+    let was_undisputed = state.is_alone || state.rounds.had_lease_within(confirmation_timeout_ms(&core.env));
+    let is_replaced = myself.is_replica() && myself.shard_id == state.shard || !was_undisputed;
+    core.held_replies.require(Source::Replicas, 0);
+    if has_unconfirmed && is_replaced && core.env.config().ringmaster.synchronous_replication {
+        core.replication.has_lost_replies = true;
+    } else {
+        core.held_replies.pass_all(Source::Replicas);
     }
+    if state.is_cut_off {
+        core.cluster.set_cut_off(false, now);
+    }
+}
 
-    /// Begins a round if one is needed, and finds the mark for the replies of this iteration.
-    fn ask(&mut self, state: &mut Synchronous, tells_of_keys: bool) {
-        // A failover compares offsets, so the stream must not grow during its pause.
-        let may_ask = tells_of_keys || !state.rounds.is_pending() && !self.is_paused();
-        if may_ask && (self.replication.has_new_writes || state.rounds.is_renewal_due()) {
-            self.replication.begin_round(&mut state.rounds);
-        }
-        if tells_of_keys {
-            state.required = state.required.max(state.rounds.needed());
-        }
+/// Begins a round if one is needed, and finds the mark for the replies of this iteration.
+fn ask_for_confirmation(core: &mut Core, state: &mut Synchronous, tells_of_keys: bool) {
+    // A failover compares offsets, so the stream must not grow during its pause.
+    let may_ask = tells_of_keys || !state.rounds.is_pending() && !is_paused(core);
+    if may_ask && (core.replication.has_new_writes || state.rounds.is_renewal_due()) {
+        core.replication.begin_round(&mut state.rounds);
     }
+    if tells_of_keys {
+        state.required = state.required.max(state.rounds.needed());
+    }
+}
 
-    /// Updates the set. Returns whether it has just become smaller than `min-replicas-to-write`.
-    fn review(&mut self, state: &mut Synchronous, now: u64) -> bool {
-        let review = Review {
-            cluster: self.cluster,
-            replicas: self.replication.replicas(),
-            offset: self.replication.offset(),
-            overdue: state.rounds.overdue(self.timeout_ms()),
-            needs_aof: settings::syncs_every_write(self.env.config()),
-        };
-        let members = state.joining.review(&review, self.timeout_ms() / 2, now);
-        let before = std::mem::replace(&mut state.members, members.len() as u32);
-        state.next_review_ms = now + REVIEW_MS;
-        self.cluster.keep_in_sync(members, now);
-        state.members < before.min(self.env.config().replication.min_replicas_to_write)
-    }
+/// Updates the set. Returns whether it has just become smaller than `min-replicas-to-write`.
+fn review_in_sync_set(core: &mut Core, state: &mut Synchronous, now: u64) -> bool {
+    let review = Review {
+        cluster: &mut core.cluster,
+        replicas: core.replication.replicas(),
+        offset: core.replication.offset(),
+        overdue: state.rounds.overdue(confirmation_timeout_ms(&core.env)),
+        needs_aof: settings::syncs_every_write(core.env.config()),
+    };
+    let members = state.joining.review(&review, confirmation_timeout_ms(&core.env) / 2, now);
+    let before = std::mem::replace(&mut state.members, members.len() as u32);
+    state.next_review_ms = now + REVIEW_MS;
+    core.cluster.keep_in_sync(members, now);
+    state.members < before.min(core.env.config().replication.min_replicas_to_write)
+}
 
-    fn take_acknowledgements(&mut self, state: &mut Synchronous, now: u64) {
-        state.is_alone = self.cluster.awaited_replicas().is_some_and(BTreeSet::is_empty);
-        let least = state.least_acked(self.cluster, self.replication.replicas());
-        if let Some(offset) = least.filter(|_| now >= self.replication.silent_until_ms)
-            && let Some(mark) = state.rounds.confirm(offset)
-        {
-            self.held_replies.pass(Source::Replicas, mark);
-        }
+fn take_acknowledgements(core: &mut Core, state: &mut Synchronous, now: u64) {
+    state.is_alone = core.cluster.awaited_replicas().is_some_and(BTreeSet::is_empty);
+    let least = state.least_acked(&mut core.cluster, core.replication.replicas());
+    if let Some(offset) = least.filter(|_| now >= core.replication.silent_until_ms)
+        && let Some(mark) = state.rounds.confirm(offset)
+    {
+        core.held_replies.pass(Source::Replicas, mark);
     }
+}
 
-    /// Called before a master pauses for a manual failover. Its successor need not wait for the end of its lease then.
-    /// Returns whether it had one to give up, in which case reads must pause too.
-    pub fn give_up_lease(&mut self) -> bool {
-        let Some(mut state) = self.replication.synchronous.take() else { return false };
-        if !self.is_paused() {
-            self.replication.begin_round(&mut state.rounds);
-            state.rounds.give_up_lease();
-            (state.required, state.when_shut) = (state.rounds.needed(), Some(self.activity()));
-        }
-        self.replication.synchronous = Some(state);
-        true
+/// Called before a master pauses for a manual failover. Its successor need not wait for the end of its lease then.
+/// Returns whether it had one to give up, in which case reads must pause too.
+pub fn give_up_lease(core: &mut Core) -> bool {
+    let Some(mut state) = core.replication.synchronous.take() else { return false };
+    if !is_paused(core) {
+        core.replication.begin_round(&mut state.rounds);
+        state.rounds.give_up_lease();
+        (state.required, state.when_shut) = (state.rounds.needed(), Some(activity_of(core)));
     }
+    core.replication.synchronous = Some(state);
+    true
+}
 
-    /// Tells the successor of a manual failover at which offset this master has paused. That waits until all replies are
-    /// confirmed, because the failover would close the clients of the others.
-    pub fn report_pause(&mut self) {
-        if self.is_paused() && !self.replication.awaits_confirmation() {
-            self.cluster.clients_paused(self.replication.facts(), self.env.bus_now());
-        } else if self.is_paused() {
-            probe::mark(Mark::FailoverAwaitsConfirmation);
-        }
+/// Tells the successor of a manual failover at which offset this master has paused. That waits until all replies are
+/// confirmed, because the failover would close the clients of the others.
+pub fn report_pause(core: &mut Core) {
+    if is_paused(core) && !core.replication.awaits_confirmation() {
+        core.cluster.clients_paused(core.replication.facts(), core.env.bus_now());
+    } else if is_paused(core) {
+        probe::mark(Mark::FailoverAwaitsConfirmation);
     }
+}
 
-    /// Called after a promotion: the lease of the former master must end before this one replies.
-    pub fn await_end_of_lease(&mut self) {
-        let replication = &mut *self.replication;
-        let was_given_up = self.cluster.predecessor_paused_at() == Some(replication.offset() as i64);
-        let left = SILENCE_MS.saturating_sub(replication.stream_ended.elapsed().as_millis() as u64);
-        replication.silent_until_ms = if was_given_up { 0 } else { self.env.bus_now() + left };
-    }
+/// Called after a promotion: the lease of the former master must end before this one replies.
+pub fn await_end_of_lease(core: &mut Core) {
+    let replication = &mut core.replication;
+    let was_given_up = core.cluster.predecessor_paused_at() == Some(replication.offset() as i64);
+    let left = SILENCE_MS.saturating_sub(replication.stream_ended.elapsed().as_millis() as u64);
+    replication.silent_until_ms = if was_given_up { 0 } else { core.env.bus_now() + left };
 }
 
 impl Replication {

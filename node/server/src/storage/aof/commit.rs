@@ -17,177 +17,162 @@ use std::io;
 use config::{AppendFsync, reason};
 use runtime::ring::{ClientRing, Op, Token};
 
-use crate::client::held_replies::{HeldReplies, Source};
-use crate::mesh::Mesh;
+use crate::client::held_replies::Source;
+use crate::core::Core;
 use crate::mesh::message::Message;
 use crate::process::env::Env;
 use crate::process::fatal;
-use crate::storage::Saves;
 use crate::storage::aof::Aof;
 use crate::storage::aof::links::Positions;
 use crate::storage::aof::writer::Writer;
 
-view! {
-    /// Writes and fsyncs the append-only file.
-    pub struct Committer<'a> {
-        env: &'a Env,
-        mesh: &'a mut Mesh,
-        held_replies: &'a mut HeldReplies,
-        saves: &'a Saves,
-        aof: &'a mut Aof,
-    }
-    pub fn committer(&mut self);
-}
-
-impl Committer<'_> {
-    /// Writes what this iteration's commands appended, starts an fsync if one is due, and tells the replies what they must
-    /// wait for. `offset` is the present replication offset. Returns whether more has become durable, so that WAITAOF may
-    /// have its answer.
-    #[inline]
-    pub fn commit(&mut self, ring: &mut ClientRing, offset: u64) -> bool {
-        let is_recording = self.aof.is_recording();
-        if let Some(links) = &mut self.aof.links {
-            links.read_news(self.aof.writer.as_mut());
-        }
-        let fsyncs = if is_recording { self.commit_file(ring, offset) } else { 0 };
-        // An AOF that was turned off must not keep the siblings waiting.
-        if !is_recording && self.aof.links.as_ref().is_some_and(|links| links.is_behind(self.aof.position)) {
-            self.publish();
-        }
-        let mark = if fsyncs == 0 { 0 } else { self.held_replies.passed(Source::Aof) + fsyncs };
-        self.held_replies.require(Source::Aof, mark);
-        // Without an fsync in progress, everything is on disk or the awaited fsync will not come. And whoever leaves
-        // `always` because the disk stalls must get a reply, which may be queued behind those that wait for the disk.
-        let is_syncing =
-            self.aof.writer().is_some_and(Writer::is_syncing) || self.aof.closing_writer.is_some();
-        if !is_syncing || self.env.config().persistence.appendfsync != AppendFsync::Always {
-            self.held_replies.pass_all(Source::Aof);
-        }
-        is_recording && self.update_durable()
-    }
-
-    /// Tells the siblings how far this AOF has got, and the replies which transactions they must wait for.
-    fn publish(&mut self) {
-        let (is_always, ended) = (self.fsync_policy() == AppendFsync::Always, self.aof.position);
-        let Aof { links: Some(links), writer, .. } = self.aof else { return };
-        let (appended, written, synced, error) =
-            writer.as_ref().map_or((ended, ended, ended, None), |writer| {
-                (writer.appended(), writer.written(), writer.synced(), writer.error())
-            });
-        let audience = links.publish(Positions {
-            appended,
-            written,
-            synced,
-            stored: if is_always { synced } else { written },
-            error,
-        });
-        if audience.all {
-            self.env.process().wake_cores();
-        }
-        audience.waiting.into_iter().for_each(|core| self.mesh.send(core, || Message::ShareStored));
-        let awaited = links.awaited();
-        self.held_replies.require(Source::SiblingAofs, awaited.map_or(0, |(_, last)| last));
-        match awaited {
-            Some((first, _)) => self.held_replies.pass(Source::SiblingAofs, first - 1),
-            None => self.held_replies.pass_all(Source::SiblingAofs),
-        }
-    }
-
+impl Aof {
     /// Finds out what no crash can take away. Returns whether that has grown.
-    fn update_durable(&mut self) -> bool {
-        let config = &self.env.config().persistence;
-        let synced = self.aof.writer().map_or(0, Writer::synced);
-        let durable = match &self.aof.links {
+    fn update_durable(&mut self, env: &Env) -> bool {
+        let config = &env.config().persistence;
+        let synced = self.writer().map_or(0, Writer::synced);
+        let durable = match &self.links {
             None => synced,
             Some(links) if config.appendfsync == AppendFsync::Always && !config.no_appendfsync_on_rewrite => {
                 links.settled().min(synced)
             }
             Some(links) => links.safe(),
         };
-        self.aof.set_durable(durable)
-    }
-
-    /// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
-    pub fn close(&mut self) {
-        self.publish();
-        let progress = self.env.process().aof_progress();
-        // Until the first command, a sibling may still be starting, and lack the run that evidence would confirm.
-        if self.aof.links.is_some() && self.aof.is_recording() && progress.has_commands() {
-            progress.begin_round(0, false);
-            self.aof.note_evidence();
-        }
-        self.aof.finish();
-    }
-
-    /// Returns the number of fsyncs that must complete before the replies of this iteration leave.
-    fn commit_file(&mut self, ring: &mut ClientRing, offset: u64) -> u64 {
-        self.check_sync();
-        let policy = self.fsync_policy();
-        self.aof.debug_delay();
-        // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
-        let grouped = policy == AppendFsync::Always && self.aof.writer().is_some_and(Writer::is_syncing);
-        if !grouped && !self.aof.write() && policy == AppendFsync::Always {
-            fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
-        }
-        self.publish();
-        let wanted = self.wanted_by_round(policy);
-        let Some(writer) = self.aof.writer_mut() else { return 0 };
-        let is_due = writer.is_sync_due(policy, wanted);
-        if is_due {
-            let (serial, file) = writer.begin_sync();
-            ring.sync(Token::of(Op::Sync, serial), file);
-        }
-        let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
-        if is_due || policy == AppendFsync::EverySec {
-            self.aof.add_sync_point(offset, self.env.now_ms(), is_due);
-        }
-        fsyncs
-    }
-
-    /// Begins a round if one is due. Returns the position that a round wants synced here.
-    fn wanted_by_round(&self, policy: AppendFsync) -> u64 {
-        let (process, syncs) = (self.env.process(), policy != AppendFsync::No);
-        let Some(links) = &self.aof.links else { return self.aof.hurried };
-        let now_ms = || process.clock().uptime_ms();
-        // A round does nothing for what waits for the share of a sibling.
-        let is_hurried = self.aof.hurried.min(links.settled()) > self.aof.durable
-            && process.aof_progress().error().is_none();
-        if is_hurried && process.aof_progress().begin_round(now_ms(), true)
-            || syncs && links.begin_due_round(now_ms)
-        {
-            process.wake_cores();
-        }
-        links.wanted(syncs)
-    }
-
-    /// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
-    /// After a failed fsync there is none either, because it would prove nothing.
-    fn fsync_policy(&self) -> AppendFsync {
-        let config = &self.env.config().persistence;
-        let writes = self.aof.rewrites().running_s().is_some() || self.saves.running().is_some();
-        let is_off = config.no_appendfsync_on_rewrite && writes || self.aof.needs_rewrite();
-        if is_off { AppendFsync::No } else { config.appendfsync }
-    }
-
-    /// Handles the end of an fsync.
-    pub fn finish_sync(&mut self, serial: u32, result: i32) {
-        // The last fsync of an AOF that was turned off does not count: it has nothing of a newer file.
-        if !self.aof.finish_closing_sync(serial, result) && self.aof.finish_sync(serial, result) {
-            self.check_sync();
-            self.held_replies.pass(Source::Aof, self.held_replies.passed(Source::Aof) + 1);
-        }
+        self.set_durable(durable)
     }
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.
-    fn check_sync(&mut self) {
-        if let Some(errno) = self.aof.writer_mut().and_then(Writer::take_new_sync_error)
-            && self.env.config().persistence.appendfsync == AppendFsync::Always
+    fn check_sync(&mut self, env: &Env) {
+        if let Some(errno) = self.writer_mut().and_then(Writer::take_new_sync_error)
+            && env.config().persistence.appendfsync == AppendFsync::Always
         {
             let reason = reason(&io::Error::from_raw_os_error(errno));
             fatal(&format!(
                 "Can't persist AOF for fsync error when the AOF fsync policy is 'always': {reason}. Exiting..."
             ));
         }
+    }
+}
+
+/// Writes what this iteration's commands appended, starts an fsync if one is due, and tells the replies what they must
+/// wait for. `offset` is the present replication offset. Returns whether more has become durable, so that WAITAOF may
+/// have its answer.
+#[inline]
+pub fn commit_aof(core: &mut Core, ring: &mut ClientRing, offset: u64) -> bool {
+    let is_recording = core.aof.is_recording();
+    if let Some(links) = &mut core.aof.links {
+        links.read_news(core.aof.writer.as_mut());
+    }
+    let fsyncs = if is_recording { commit_file(core, ring, offset) } else { 0 };
+    // An AOF that was turned off must not keep the siblings waiting.
+    if !is_recording && core.aof.links.as_ref().is_some_and(|links| links.is_behind(core.aof.position)) {
+        publish_progress(core);
+    }
+    let mark = if fsyncs == 0 { 0 } else { core.held_replies.passed(Source::Aof) + fsyncs };
+    core.held_replies.require(Source::Aof, mark);
+    // Without an fsync in progress, everything is on disk or the awaited fsync will not come. And whoever leaves
+    // `always` because the disk stalls must get a reply, which may be queued behind those that wait for the disk.
+    let is_syncing = core.aof.writer().is_some_and(Writer::is_syncing) || core.aof.closing_writer.is_some();
+    if !is_syncing || core.env.config().persistence.appendfsync != AppendFsync::Always {
+        core.held_replies.pass_all(Source::Aof);
+    }
+    is_recording && core.aof.update_durable(&core.env)
+}
+
+/// Tells the siblings how far this AOF has got, and the replies which transactions they must wait for.
+fn publish_progress(core: &mut Core) {
+    let (is_always, ended) = (fsync_policy(core) == AppendFsync::Always, core.aof.position);
+    let Aof { links: Some(links), writer, .. } = &mut core.aof else { return };
+    let (appended, written, synced, error) = writer.as_ref().map_or((ended, ended, ended, None), |writer| {
+        (writer.appended(), writer.written(), writer.synced(), writer.error())
+    });
+    let audience = links.publish(Positions {
+        appended,
+        written,
+        synced,
+        stored: if is_always { synced } else { written },
+        error,
+    });
+    if audience.all {
+        core.env.process().wake_cores();
+    }
+    audience.waiting.into_iter().for_each(|core_index| core.mesh.send(core_index, || Message::ShareStored));
+    let awaited = links.awaited();
+    core.held_replies.require(Source::SiblingAofs, awaited.map_or(0, |(_, last)| last));
+    match awaited {
+        Some((first, _)) => core.held_replies.pass(Source::SiblingAofs, first - 1),
+        None => core.held_replies.pass_all(Source::SiblingAofs),
+    }
+}
+
+/// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
+pub fn close_aof(core: &mut Core) {
+    publish_progress(core);
+    let progress = core.env.process().aof_progress();
+    // Until the first command, a sibling may still be starting, and lack the run that evidence would confirm.
+    if core.aof.links.is_some() && core.aof.is_recording() && progress.has_commands() {
+        progress.begin_round(0, false);
+        core.aof.note_evidence();
+    }
+    core.aof.finish();
+}
+
+/// Returns the number of fsyncs that must complete before the replies of this iteration leave.
+fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
+    core.aof.check_sync(&core.env);
+    let policy = fsync_policy(core);
+    core.aof.debug_delay();
+    // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
+    let grouped = policy == AppendFsync::Always && core.aof.writer().is_some_and(Writer::is_syncing);
+    if !grouped && !core.aof.write() && policy == AppendFsync::Always {
+        fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
+    }
+    publish_progress(core);
+    let wanted = wanted_by_round(core, policy);
+    let Some(writer) = core.aof.writer_mut() else { return 0 };
+    let is_due = writer.is_sync_due(policy, wanted);
+    if is_due {
+        let (serial, file) = writer.begin_sync();
+        ring.sync(Token::of(Op::Sync, serial), file);
+    }
+    let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
+    if is_due || policy == AppendFsync::EverySec {
+        core.aof.add_sync_point(offset, core.env.now_ms(), is_due);
+    }
+    fsyncs
+}
+
+/// Begins a round if one is due. Returns the position that a round wants synced here.
+fn wanted_by_round(core: &Core, policy: AppendFsync) -> u64 {
+    let (process, syncs) = (core.env.process(), policy != AppendFsync::No);
+    let Some(links) = &core.aof.links else { return core.aof.hurried };
+    let now_ms = || process.clock().uptime_ms();
+    // A round does nothing for what waits for the share of a sibling.
+    let is_hurried =
+        core.aof.hurried.min(links.settled()) > core.aof.durable && process.aof_progress().error().is_none();
+    if is_hurried && process.aof_progress().begin_round(now_ms(), true)
+        || syncs && links.begin_due_round(now_ms)
+    {
+        process.wake_cores();
+    }
+    links.wanted(syncs)
+}
+
+/// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
+/// After a failed fsync there is none either, because it would prove nothing.
+fn fsync_policy(core: &Core) -> AppendFsync {
+    let config = &core.env.config().persistence;
+    let writes = core.aof.rewrites().running_s().is_some() || core.saves.running().is_some();
+    let is_off = config.no_appendfsync_on_rewrite && writes || core.aof.needs_rewrite();
+    if is_off { AppendFsync::No } else { config.appendfsync }
+}
+
+/// Handles the end of an fsync.
+pub fn finish_commit_sync(core: &mut Core, serial: u32, result: i32) {
+    // The last fsync of an AOF that was turned off does not count: it has nothing of a newer file.
+    if !core.aof.finish_closing_sync(serial, result) && core.aof.finish_sync(serial, result) {
+        core.aof.check_sync(&core.env);
+        core.held_replies.pass(Source::Aof, core.held_replies.passed(Source::Aof) + 1);
     }
 }
 

@@ -10,7 +10,6 @@ use std::{fs, io};
 
 use ::aof::Format;
 use base::probe::{self, Mark};
-use cluster::Cluster;
 use commands::Error;
 use config::{Config, reason};
 use runtime::executor;
@@ -19,17 +18,15 @@ use runtime::log::{notice, warning};
 use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::Env;
 use crate::process::folders::folder;
-use crate::scheduler::Scheduler;
-use crate::scripts::Scripting;
 use crate::storage::aof::State;
 use crate::storage::aof::barrier::secure_aofs;
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::aof::links::Links;
 use crate::storage::aof::writer::Writer;
 use crate::storage::rdb::files::{WriteError, write_and_rename, write_temporary};
-use crate::storage::{Aof, Saves, Snapshotter, temporary_path};
+use crate::storage::snapshots::{begin_snapshot, begin_snapshot_as};
+use crate::storage::{Aof, temporary_path};
 
 /// Answer to BGREWRITEAOF during a rewrite.
 const IN_PROGRESS: Error = Error::new("ERR Background append only file rewriting already in progress");
@@ -42,20 +39,6 @@ const NOT_BEGUN: Error = Error::new(
 /// The AOF could not be turned on.
 const NOT_TURNED_ON: &str = "Unable to turn on AOF. Check server logs.";
 
-view! {
-    /// Begins and ends the snapshots that become base files.
-    pub struct Rewriter<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        cluster: &'a Cluster,
-        data: &'a mut Data,
-        scripting: &'a Scripting,
-        saves: &'a Saves,
-        aof: &'a mut Aof,
-    }
-    pub fn rewriter(&mut self);
-}
-
 /// BGREWRITEAOF: begins a rewrite, or schedules one during a save or a transaction. Returns the reply.
 ///
 /// # Errors
@@ -64,7 +47,7 @@ pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
     if core.aof.rewrites.is_running() {
         return Err(IN_PROGRESS);
     }
-    if core.rewriter().saves.is_running() || must_wait(core) {
+    if core.saves.is_running() || must_wait(core) {
         core.aof.rewrites.schedule_without_delay();
         return Ok("Background append only file rewriting scheduled");
     }
@@ -74,19 +57,19 @@ pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
 
 /// Whether a snapshot would now have half of a transaction, or lack slots that are about to come back.
 fn must_wait(core: &mut Core) -> bool {
-    core.in_batch() || core.rewriter().data.may_get_slots_back()
+    core.in_batch() || core.data.may_get_slots_back()
 }
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
 pub fn begin_due_aof_rewrite(core: &mut Core) {
-    if core.rewriter().is_due() {
+    if is_rewrite_due(core) {
         // The error was logged, and repeated failures delay the next attempt.
         let _ = begin_rewrite(core);
     }
 }
 
 fn begin_rewrite(core: &mut Core) -> Result<(), Error> {
-    let (id, temporary) = core.rewriter().begin()?;
+    let (id, temporary) = begin_rewrite_files(core)?;
     core.update_recording();
     notice!("Background append only file rewriting started by pid {}", std::process::id());
     let incremental = core.env.config().persistence.aof_rewrite_incremental_fsync;
@@ -106,7 +89,7 @@ async fn rewrite_in_background(
         let may_wait = |aof: &Aof| aof.is_recording() && aof.rewrites.runs(id) && !aof.needs_rewrite();
         secure_aofs(&core, |core| may_wait(&core.aof)).await;
     }
-    let Some(history) = core.borrow_mut().rewriter().end(id, outcome, &temporary) else { return };
+    let Some(history) = end_rewrite(&mut core.borrow_mut(), id, outcome, &temporary) else { return };
     core.borrow_mut().update_recording();
     for path in history {
         notice!("Removing {} in the background", path.display());
@@ -140,7 +123,7 @@ fn move_aof(core: &mut Core) {
     if core.aof.state() != State::On || core.aof.has_error() {
         return restart_aof(core);
     }
-    core.rewriter().cancel();
+    core.aof.cancel_rewrite(&mut core.data);
     let home = core.env.folder();
     if core.aof.move_to(&home).is_err() || must_wait(core) || begin_rewrite(core).is_err() {
         core.aof.rewrites.schedule_without_delay();
@@ -188,7 +171,7 @@ pub fn retry_aof(core: &mut Core) {
 /// Turns the AOF on. Unlike BGREWRITEAOF this does not wait for a save in progress: until the base file is complete,
 /// new writes are not durable.
 fn start_aof(core: &mut Core) -> Result<(), &'static str> {
-    core.rewriter().cancel();
+    core.aof.cancel_rewrite(&mut core.data);
     core.aof.wait_for_base();
     if must_wait(core) {
         core.aof.rewrites.schedule();
@@ -203,7 +186,7 @@ fn start_aof(core: &mut Core) -> Result<(), &'static str> {
 }
 
 fn stop_aof(core: &mut Core) {
-    core.rewriter().cancel();
+    core.aof.cancel_rewrite(&mut core.data);
     core.aof.finish();
     core.aof.turn_off();
     core.update_recording();
@@ -222,128 +205,9 @@ fn due_growth(config: &Config, base_bytes: u64, current_bytes: u64) -> Option<u1
     (percent != 0 && is_large && growth >= percent).then_some(growth)
 }
 
-impl Rewriter<'_> {
-    fn snapshotter(&mut self) -> Snapshotter<'_> {
-        Snapshotter::new(self.env, self.data, self.scheduler)
-    }
-
-    /// At startup: opens the AOF that was loaded, or creates one.
-    ///
-    /// # Errors
-    /// The system's error; it was logged.
-    pub(in crate::storage) fn open_aof(&mut self) -> io::Result<()> {
-        self.aof.folder.create()?;
-        let mut manifest = self.aof.manifest().clone();
-        if manifest.is_empty() {
-            // It may stand in for files that were lost, and the next start must not trust it more than this one can.
-            if self.cluster.has_replicas() || self.cluster.myself().is_replica() {
-                self.aof.folder.mark_next_outdated();
-            }
-            let format = base_format(self.env.config());
-            let base = manifest.begin_base(self.aof.folder.prefix(), format).to_owned();
-            self.write_first_base(format, &self.aof.folder.path(&base))?;
-            notice!("Creating AOF base file {base} on server start");
-        }
-        self.aof.open(manifest, self.cluster.my_id())
-    }
-
-    /// Writes the base file of an AOF that is created at startup, blocking.
-    fn write_first_base(&mut self, format: Format, path: &Path) -> io::Result<()> {
-        let id = self.begin_base(format);
-        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id.number(), "aof");
-        write_and_rename(&mut self.snapshotter(), id, &temporary, path)?;
-        self.aof.set_base_bytes(fs::metadata(path)?.len());
-        Ok(())
-    }
-
-    /// Whether a rewrite must begin now. Logs the growth if that is the reason.
-    fn is_due(&self) -> bool {
-        let aof = &*self.aof;
-        if !aof.rewrites.may_begin(aof.is_rewrite_urgent())
-            || self.saves.is_running()
-            || self.data.may_get_slots_back()
-        {
-            return false;
-        }
-        if aof.rewrites.is_scheduled() || aof.needs_rewrite() {
-            return true;
-        }
-        let growth = due_growth(self.env.config(), aof.base_bytes(), aof.current_bytes());
-        // Annotations alone are no reason: a rewrite would only add more.
-        let is_used = aof.state() == State::On && !aof.writer().is_some_and(Writer::is_unused);
-        let Some(growth) = growth.filter(|_| is_used) else { return false };
-        notice!("Starting automatic rewriting of AOF on {growth}% growth");
-        true
-    }
-
-    /// Switches to the next incremental file and begins the snapshot. Returns it, and the file to write it to.
-    fn begin(&mut self) -> Result<(SnapshotId, PathBuf), Error> {
-        self.aof.rewrites.unschedule();
-        if let Err(e) = self.aof.begin_next_file(&self.env.folder(), self.cluster.my_id()) {
-            warning!("Can't start the AOF rewrite: {}", reason(&e));
-            self.aof.note_failed_rewrite();
-            if self.aof.is_moving_to(&self.env.folder()) {
-                self.aof.rewrites.schedule();
-            }
-            return Err(NOT_BEGUN);
-        }
-        let format = base_format(self.env.config());
-        let id = self.begin_base(format);
-        let temporary = temporary_path(self.env, self.cluster, "temp-rewriteaof-bg", id.number(), "aof");
-        self.aof.rewrites.begin(id, format, temporary.clone());
-        Ok((id, temporary))
-    }
-
-    fn begin_base(&mut self, format: Format) -> SnapshotId {
-        let functions = self.scripting.library_codes().cloned().collect();
-        // A FLUSHALL during the rewrite is in the incremental file, so the snapshot may end early.
-        let on_flush = OnFlush::Truncate;
-        match format {
-            Format::Rdb => {
-                let aux = vec![("aof-base", b"1".to_vec())];
-                self.snapshotter().begin(SnapshotOptions { slots: None, aux, functions, on_flush })
-            }
-            Format::Commands => {
-                let noted_s =
-                    self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
-                let indexes = self.data.indexes().commands();
-                self.snapshotter().begin_as(
-                    CommandFormat { functions, indexes, timestamp_s: noted_s },
-                    None,
-                    on_flush,
-                )
-            }
-        }
-    }
-
-    /// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the files to delete;
-    /// `None` if the rewrite was cancelled. Another one may be in progress then.
-    fn end(
-        &mut self,
-        id: SnapshotId,
-        outcome: Result<(), WriteError>,
-        temporary: &Path,
-    ) -> Option<Vec<PathBuf>> {
-        self.data.end_snapshot(id);
-        let format = self.aof.rewrites.finish(id)?;
-        let mut history = Vec::new();
-        if outcome.is_ok() && self.install_base(format, temporary) {
-            self.aof.rewrites.note_success();
-            notice!("Background AOF rewrite finished successfully");
-            if !self.env.config().persistence.aof_disable_auto_gc {
-                history = self.aof.clear_history();
-            }
-        } else {
-            probe::mark(Mark::RewriteFails);
-            warning!("Background AOF rewrite terminated with error");
-            self.aof.note_failed_rewrite();
-        }
-        self.aof.schedule_missing_base(&self.env.folder());
-        Some(history)
-    }
-
+impl Aof {
     fn install_base(&mut self, format: Format, temporary: &Path) -> bool {
-        let placed = self.aof.finish_rewrite(format, temporary);
+        let placed = self.finish_rewrite(format, temporary);
         if let Err(e) = &placed {
             warning!("Error trying to install the rewritten AOF: {}", reason(e));
             // It may have been renamed already.
@@ -353,16 +217,132 @@ impl Rewriter<'_> {
     }
 
     /// Cancels the rewrite in progress, if any. The current files stay valid.
-    pub fn cancel(&mut self) {
-        if let Some((id, temporary)) = self.aof.rewrites.cancel() {
+    pub fn cancel_rewrite(&mut self, data: &mut Data) {
+        if let Some((id, temporary)) = self.rewrites.cancel() {
             probe::mark(Mark::RewriteIsCancelled);
             notice!("Killing AOF child");
             // The task that writes the snapshot notices that it ended, and stops.
-            self.data.end_snapshot(id);
+            data.end_snapshot(id);
             // The file may not exist yet.
             let _ = fs::remove_file(temporary);
         }
     }
+}
+
+/// At startup: opens the AOF that was loaded, or creates one.
+///
+/// # Errors
+/// The system's error; it was logged.
+pub(in crate::storage) fn open_aof(core: &mut Core) -> io::Result<()> {
+    core.aof.folder.create()?;
+    let mut manifest = core.aof.manifest().clone();
+    if manifest.is_empty() {
+        // It may stand in for files that were lost, and the next start must not trust it more than this one can.
+        if core.cluster.has_replicas() || core.cluster.myself().is_replica() {
+            core.aof.folder.mark_next_outdated();
+        }
+        let format = base_format(core.env.config());
+        let base = manifest.begin_base(core.aof.folder.prefix(), format).to_owned();
+        write_first_base(core, format, &core.aof.folder.path(&base))?;
+        notice!("Creating AOF base file {base} on server start");
+    }
+    core.aof.open(manifest, core.cluster.my_id())
+}
+
+/// Writes the base file of an AOF that is created at startup, blocking.
+fn write_first_base(core: &mut Core, format: Format, path: &Path) -> io::Result<()> {
+    let id = begin_base(core, format);
+    let temporary = temporary_path(&core.env, &core.cluster, "temp-rewriteaof-bg", id.number(), "aof");
+    write_and_rename(core, id, &temporary, path)?;
+    core.aof.set_base_bytes(fs::metadata(path)?.len());
+    Ok(())
+}
+
+/// Whether a rewrite must begin now. Logs the growth if that is the reason.
+fn is_rewrite_due(core: &Core) -> bool {
+    let aof = &core.aof;
+    if !aof.rewrites.may_begin(aof.is_rewrite_urgent())
+        || core.saves.is_running()
+        || core.data.may_get_slots_back()
+    {
+        return false;
+    }
+    if aof.rewrites.is_scheduled() || aof.needs_rewrite() {
+        return true;
+    }
+    let growth = due_growth(core.env.config(), aof.base_bytes(), aof.current_bytes());
+    // Annotations alone are no reason: a rewrite would only add more.
+    let is_used = aof.state() == State::On && !aof.writer().is_some_and(Writer::is_unused);
+    let Some(growth) = growth.filter(|_| is_used) else { return false };
+    notice!("Starting automatic rewriting of AOF on {growth}% growth");
+    true
+}
+
+/// Switches to the next incremental file and begins the snapshot. Returns it, and the file to write it to.
+fn begin_rewrite_files(core: &mut Core) -> Result<(SnapshotId, PathBuf), Error> {
+    core.aof.rewrites.unschedule();
+    if let Err(e) = core.aof.begin_next_file(&core.env.folder(), core.cluster.my_id()) {
+        warning!("Can't start the AOF rewrite: {}", reason(&e));
+        core.aof.note_failed_rewrite();
+        if core.aof.is_moving_to(&core.env.folder()) {
+            core.aof.rewrites.schedule();
+        }
+        return Err(NOT_BEGUN);
+    }
+    let format = base_format(core.env.config());
+    let id = begin_base(core, format);
+    let temporary = temporary_path(&core.env, &core.cluster, "temp-rewriteaof-bg", id.number(), "aof");
+    core.aof.rewrites.begin(id, format, temporary.clone());
+    Ok((id, temporary))
+}
+
+fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
+    let functions = core.scripting.library_codes().cloned().collect();
+    // A FLUSHALL during the rewrite is in the incremental file, so the snapshot may end early.
+    let on_flush = OnFlush::Truncate;
+    match format {
+        Format::Rdb => {
+            let aux = vec![("aof-base", b"1".to_vec())];
+            begin_snapshot(core, SnapshotOptions { slots: None, aux, functions, on_flush })
+        }
+        Format::Commands => {
+            let noted_s =
+                core.env.config().persistence.aof_timestamp_enabled.then_some(core.env.now_ms() / 1000);
+            let indexes = core.data.indexes().commands();
+            begin_snapshot_as(
+                core,
+                CommandFormat { functions, indexes, timestamp_s: noted_s },
+                None,
+                on_flush,
+            )
+        }
+    }
+}
+
+/// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the files to delete;
+/// `None` if the rewrite was cancelled. Another one may be in progress then.
+fn end_rewrite(
+    core: &mut Core,
+    id: SnapshotId,
+    outcome: Result<(), WriteError>,
+    temporary: &Path,
+) -> Option<Vec<PathBuf>> {
+    core.data.end_snapshot(id);
+    let format = core.aof.rewrites.finish(id)?;
+    let mut history = Vec::new();
+    if outcome.is_ok() && core.aof.install_base(format, temporary) {
+        core.aof.rewrites.note_success();
+        notice!("Background AOF rewrite finished successfully");
+        if !core.env.config().persistence.aof_disable_auto_gc {
+            history = core.aof.clear_history();
+        }
+    } else {
+        probe::mark(Mark::RewriteFails);
+        warning!("Background AOF rewrite terminated with error");
+        core.aof.note_failed_rewrite();
+    }
+    core.aof.schedule_missing_base(&core.env.folder());
+    Some(history)
 }
 
 #[cfg(test)]

@@ -15,7 +15,10 @@ use runtime::storage::{Writer, block_on};
 use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::process::env::Env;
-use crate::storage::snapshots::{CHUNK, Snapshotter};
+use crate::storage::snapshots::{
+    CHUNK, create_snapshot_file, delay_snapshot, end_snapshot, is_snapshot_wanted, key_delay_us,
+    pull_snapshot,
+};
 
 /// Bytes per write, large enough that the time spent waiting for writes does not matter.
 const WRITE_BYTES: usize = 1024 * 1024;
@@ -82,9 +85,9 @@ async fn pull_to_file(
     incremental_sync: bool,
 ) -> Result<(), WriteError> {
     let (mut file, mut bytes) =
-        (core.borrow_mut().snapshotter().create_file(path, incremental_sync)?, Vec::new());
+        (create_snapshot_file(&core.borrow_mut(), path, incremental_sync)?, Vec::new());
     loop {
-        let state = core.borrow_mut().snapshotter().pull(id, reserved(&mut bytes));
+        let state = pull_snapshot(&mut core.borrow_mut(), id, reserved(&mut bytes));
         match state {
             Pull::Cancelled => return Err(WriteError::Cancelled),
             Pull::Done => return Ok(finish(file, bytes).await?),
@@ -114,10 +117,10 @@ async fn finish(mut file: Writer, mut last: Vec<u8>) -> io::Result<()> {
 
 /// Lets other tasks run before the snapshot continues. Sleeps longer if a test asked for that (`rdb-key-save-delay`).
 pub async fn pause_after_key(core: &RefCell<Core>, id: SnapshotId) {
-    let delay_us = core.borrow_mut().snapshotter().key_delay_us();
+    let delay_us = key_delay_us(&core.borrow_mut());
     executor::yield_now().await;
     let until = Instant::now() + Duration::from_micros(u64::try_from(delay_us).unwrap_or(0));
-    while Instant::now() < until && core.borrow_mut().snapshotter().is_wanted(id) {
+    while Instant::now() < until && is_snapshot_wanted(&core.borrow_mut(), id) {
         executor::sleep(PAUSE_STEP.min(until - Instant::now())).await;
     }
 }
@@ -126,9 +129,9 @@ pub async fn pause_after_key(core: &RefCell<Core>, id: SnapshotId) {
 ///
 /// # Errors
 /// The system's error.
-pub fn write_blocking(snapshots: &mut Snapshotter<'_>, id: SnapshotId, temporary: &Path) -> io::Result<()> {
-    let written = block_on(pull_all(snapshots, id, temporary));
-    snapshots.end(id);
+pub fn write_blocking(core: &mut Core, id: SnapshotId, temporary: &Path) -> io::Result<()> {
+    let written = block_on(pull_all(core, id, temporary));
+    end_snapshot(core, id);
     written.inspect_err(|e| discard(temporary, e))
 }
 
@@ -136,13 +139,8 @@ pub fn write_blocking(snapshots: &mut Snapshotter<'_>, id: SnapshotId, temporary
 ///
 /// # Errors
 /// The system's error.
-pub fn write_and_rename(
-    snapshots: &mut Snapshotter<'_>,
-    id: SnapshotId,
-    temporary: &Path,
-    to: &Path,
-) -> io::Result<()> {
-    write_blocking(snapshots, id, temporary)?;
+pub fn write_and_rename(core: &mut Core, id: SnapshotId, temporary: &Path, to: &Path) -> io::Result<()> {
+    write_blocking(core, id, temporary)?;
     durable::rename(temporary, to).inspect_err(|e| discard(temporary, e))
 }
 
@@ -152,12 +150,12 @@ fn discard(temporary: &Path, error: &io::Error) {
     let _ = fs::remove_file(temporary);
 }
 
-async fn pull_all(snapshots: &mut Snapshotter<'_>, id: SnapshotId, path: &Path) -> io::Result<()> {
+async fn pull_all(core: &mut Core, id: SnapshotId, path: &Path) -> io::Result<()> {
     // Buffered writes that are not synced in steps would fill the page cache until the end.
-    let (mut file, mut bytes) = (snapshots.create_file(path, true)?, Vec::new());
+    let (mut file, mut bytes) = (create_snapshot_file(core, path, true)?, Vec::new());
     loop {
-        let state = snapshots.pull(id, reserved(&mut bytes));
-        snapshots.debug_delay(id);
+        let state = pull_snapshot(core, id, reserved(&mut bytes));
+        delay_snapshot(core, id);
         if state != Pull::More {
             return finish(file, bytes).await;
         }

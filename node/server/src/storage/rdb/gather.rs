@@ -12,22 +12,21 @@ use std::time::Duration;
 
 use base::Slot;
 use base::probe::{self, Mark};
-use cluster::{Cluster, SlotSet};
+use cluster::SlotSet;
 use config::{durable, reason};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::keyspace::{Data, delete_slots, remove_slots};
-use crate::process::env::Env;
-use crate::scheduler::Scheduler;
+use crate::keyspace::{delete_slots, remove_slots};
 use crate::storage::rdb::dumps::{Dump, Holding};
 use crate::storage::rdb::files::write_and_rename;
 use crate::storage::rdb::load::read_slots;
-use crate::storage::rdb::ownership::Ownership;
+use crate::storage::rdb::ownership::{foreign_slots, has_keys_in};
 use crate::storage::rdb::search::Search;
-use crate::storage::{Saves, Snapshotter, StagedLoad, is_in_process, rdb_file, slots_where, temporary_path};
+use crate::storage::snapshots::begin_snapshot;
+use crate::storage::{StagedLoad, is_in_process, rdb_file, slots_where, temporary_path};
 
 /// The time between two checks of what a starting core waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -60,18 +59,6 @@ pub(in crate::storage) async fn wait_for_siblings(core: &RefCell<Core>) {
     }
 }
 
-view! {
-    /// Sets aside the loaded keys that are not the core's own.
-    pub struct Gatherer<'a> {
-        env: &'a Env,
-        scheduler: &'a mut Scheduler,
-        cluster: &'a mut Cluster,
-        data: &'a mut Data,
-        saves: &'a Saves,
-    }
-    pub fn gatherer(&mut self);
-}
-
 /// What a core has exchanged with its siblings.
 pub(in crate::storage) struct Gathered {
     /// It has keys that are not in the files which it has loaded.
@@ -85,12 +72,12 @@ pub(in crate::storage) struct Gathered {
 /// After the core's own files are loaded: takes those of its slots that other files have newer. `author` is the
 /// node that has begun its AOF.
 pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Option<String>) -> Gathered {
-    let is_adopted = author.is_some_and(|id| id != core.borrow_mut().gatherer().cluster.my_id().to_string());
-    let (own, offered) = core.borrow_mut().gatherer().offer_files(is_adopted);
+    let is_adopted = author.is_some_and(|id| id != core.borrow_mut().cluster.my_id().to_string());
+    let (own, offered) = offer_files(&mut core.borrow_mut(), is_adopted);
     wait_for_siblings(core).await;
-    let mut files = core.borrow_mut().gatherer().files_for(&own);
+    let mut files = files_for(&core.borrow_mut(), &own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
-    let slots = core.borrow_mut().gatherer().cluster.myself().slots.clone();
+    let slots = core.borrow_mut().cluster.myself().slots.clone();
     let (own_stamp, mut search, mut keys) = (own.stamp, Search::new(slots.clone(), own), 0);
     for file in &files {
         let wanted = search.wanted(&file.holding);
@@ -99,7 +86,7 @@ pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Optio
             let outdated = search.outdated(&file.holding, &wanted);
             keys += add_keys(&mut core.borrow_mut(), staged, file, &outdated, file.holding.stamp > 0);
         }
-        search.advance(&file.holding, &wanted, |slot| core.borrow().ownership().has_keys_in(slot));
+        search.advance(&file.holding, &wanted, |slot| has_keys_in(&core.borrow().data, slot));
     }
     // The keys that MIGRATE had moved go back to the owner. If it has one of them too, its own is the right one.
     let commit = files.iter().map(|file| &file.holding.commit).find(|commit| !commit.is_empty());
@@ -132,7 +119,7 @@ impl Gathered {
     /// Deletes the keys of the offered slots that siblings own, now that these have read them.
     pub fn leave_out_given_slots(&self, core: &mut Core) {
         core.update_recording();
-        let Gatherer { cluster, .. } = core.gatherer();
+        let Core { cluster, .. } = core;
         let is_given = |slot: &Slot| {
             cluster.myself().is_master() && !cluster.serves(*slot) && is_in_process(cluster, *slot)
         };
@@ -144,90 +131,77 @@ impl Gathered {
 /// After loading, makes slots and keys agree: a master takes over slots that it has keys of and that no node serves,
 /// and leaves out the keys of other nodes' slots.
 pub fn reconcile_slots(core: &mut Core) {
-    let mut gatherer = core.gatherer();
-    gatherer.keep_aside(&gatherer.ownership().foreign_slots(), "of other nodes, and are left out");
-    let with_keys = gatherer.data.keys().all_slots_with_keys().collect();
-    gatherer.cluster.reconcile_keys(&with_keys, gatherer.env.bus_now());
+    keep_aside(core, &foreign_slots(core), "of other nodes, and are left out");
+    let with_keys = core.data.keys().all_slots_with_keys().collect();
+    core.cluster.reconcile_keys(&with_keys, core.env.bus_now());
     core.apply_cluster_effects();
 }
 
-impl Gatherer<'_> {
-    fn ownership(&self) -> Ownership<'_> {
-        Ownership::new(self.cluster, self.data)
+/// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
+/// when their keys are left out here.
+fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
+    let (process, path) = (core.env.process().clone(), rdb_file(&core.env));
+    let stamped = Dump::at(&path);
+    let (mut files, is_from_aof) = (Dump::kept_beside(&path), !core.saves.is_loaded);
+    files.extend(stamped.clone());
+    files.iter().for_each(|dump| process.commits().note_stamp(dump.holding.stamp));
+    process.offers().files().extend(files.into_iter().map(|file| (file, is_from_aof)));
+    if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_aof) {
+        return (holding.clone(), holding.all_slots());
     }
+    let mut own = Holding::whole(0, core.data.keys().all_slots_with_keys().collect());
+    // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
+    if is_from_aof && !is_adopted && (!own.slots.is_empty() || core.data.dirty() > 0) {
+        own = Holding::whole(FROM_AOF, Slot::all().collect());
+    }
+    let mut offered: SlotSet =
+        foreign_slots(core).iter().filter(|slot| is_in_process(&mut core.cluster, *slot)).collect();
+    match keep_aside(core, &offered, "of other cores, which take those of their empty slots") {
+        Some(path) => {
+            process.offers().files().push((Dump { path, holding: Holding::whole(0, offered.clone()) }, false))
+        }
+        None => offered = SlotSet::default(),
+    }
+    (own, offered)
+}
 
-    /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
-    /// when their keys are left out here.
-    fn offer_files(&mut self, is_adopted: bool) -> (Holding, SlotSet) {
-        let (process, path) = (self.env.process().clone(), rdb_file(self.env));
-        let stamped = Dump::at(&path);
-        let (mut files, is_from_aof) = (Dump::kept_beside(&path), !self.saves.is_loaded);
-        files.extend(stamped.clone());
-        files.iter().for_each(|dump| process.commits().note_stamp(dump.holding.stamp));
-        process.offers().files().extend(files.into_iter().map(|file| (file, is_from_aof)));
-        if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_aof) {
-            return (holding.clone(), holding.all_slots());
-        }
-        let mut own = Holding::whole(0, self.data.keys().all_slots_with_keys().collect());
-        // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
-        if is_from_aof && !is_adopted && (!own.slots.is_empty() || self.data.dirty() > 0) {
-            own = Holding::whole(FROM_AOF, Slot::all().collect());
-        }
-        let mut offered: SlotSet = self
-            .ownership()
-            .foreign_slots()
-            .iter()
-            .filter(|slot| is_in_process(self.cluster, *slot))
-            .collect();
-        match self.keep_aside(&offered, "of other cores, which take those of their empty slots") {
-            Some(path) => process
-                .offers()
-                .files()
-                .push((Dump { path, holding: Holding::whole(0, offered.clone()) }, false)),
-            None => offered = SlotSet::default(),
-        }
-        (own, offered)
-    }
+/// The files that this core may take slots from, if it has loaded one that holds `own`.
+///
+/// The RDB file of a sibling that has loaded its AOF is older than that. It counts only if this core is still on the
+/// same save, because the start that created the AOFs was interrupted.
+fn files_for(core: &Core, own: &Holding) -> Vec<Dump> {
+    let is_on_save = core.saves.is_loaded && (own.stamp > 0 || own.slots.is_empty());
+    let files = core.env.process().offers().files();
+    files.iter().filter(|(_, is_unused)| is_on_save || !is_unused).map(|(file, _)| file.clone()).collect()
+}
 
-    /// The files that this core may take slots from, if it has loaded one that holds `own`.
-    ///
-    /// The RDB file of a sibling that has loaded its AOF is older than that. It counts only if this core is still on the
-    /// same save, because the start that created the AOFs was interrupted.
-    fn files_for(&self, own: &Holding) -> Vec<Dump> {
-        let is_on_save = self.saves.is_loaded && (own.stamp > 0 || own.slots.is_empty());
-        let files = self.env.process().offers().files();
-        files.iter().filter(|(_, is_unused)| is_on_save || !is_unused).map(|(file, _)| file.clone()).collect()
+/// Keeps the loaded keys of `slots` in a file that no save replaces, because they may be nowhere else. Returns its
+/// path.
+fn keep_aside(core: &mut Core, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
+    let keys: usize = slots.iter().map(|slot| core.data.keys().total_in_slot(slot)).sum();
+    if keys == 0 {
+        return None;
     }
-
-    /// Keeps the loaded keys of `slots` in a file that no save replaces, because they may be nowhere else. Returns its
-    /// path.
-    fn keep_aside(&mut self, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
-        let keys: usize = slots.iter().map(|slot| self.data.keys().total_in_slot(slot)).sum();
-        if keys == 0 {
-            return None;
-        }
-        probe::mark(Mark::StartKeepsForeignKeys);
-        let name = format!("{}.kept-{}", self.env.config().persistence.dbfilename, self.env.now_ms());
-        let mut kept = self.env.folder().join(&name);
-        if kept.exists() {
-            kept.set_file_name(name + "-2");
-        }
-        let written = if self.saves.is_loaded && std::fs::hard_link(rdb_file(self.env), &kept).is_ok() {
-            durable::sync_folder_of(&kept)
-        } else {
-            let slots = Some(slots_where(|slot| slots.contains(slot)));
-            let options =
-                SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
-            let mut snapshots = Snapshotter::new(self.env, self.data, self.scheduler);
-            let id = snapshots.begin(options);
-            let temporary = temporary_path(self.env, self.cluster, "temp", id.number(), "rdb");
-            write_and_rename(&mut snapshots, id, &temporary, &kept)
-        };
-        let outcome = match &written {
-            Ok(()) => format!("They are kept in {}", kept.display()),
-            Err(e) => format!("They cannot be kept ({}): copy the folder before the next save", reason(e)),
-        };
-        warning!("{keys} keys of the data files are in slots {fate}. {outcome}");
-        written.ok().map(|()| kept)
+    probe::mark(Mark::StartKeepsForeignKeys);
+    let name = format!("{}.kept-{}", core.env.config().persistence.dbfilename, core.env.now_ms());
+    let mut kept = core.env.folder().join(&name);
+    if kept.exists() {
+        kept.set_file_name(name + "-2");
     }
+    let written = if core.saves.is_loaded && std::fs::hard_link(rdb_file(&core.env), &kept).is_ok() {
+        durable::sync_folder_of(&kept)
+    } else {
+        let slots = Some(slots_where(|slot| slots.contains(slot)));
+        let options =
+            SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
+        let id = begin_snapshot(core, options);
+        let temporary = temporary_path(&core.env, &mut core.cluster, "temp", id.number(), "rdb");
+        write_and_rename(core, id, &temporary, &kept)
+    };
+    let outcome = match &written {
+        Ok(()) => format!("They are kept in {}", kept.display()),
+        Err(e) => format!("They cannot be kept ({}): copy the folder before the next save", reason(e)),
+    };
+    warning!("{keys} keys of the data files are in slots {fate}. {outcome}");
+    written.ok().map(|()| kept)
 }

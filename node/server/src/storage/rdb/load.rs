@@ -8,19 +8,17 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, SlotSet};
+use cluster::SlotSet;
 use config::reason;
 use runtime::executor;
 use runtime::log::notice;
 use runtime::storage::{Reader, block_on};
 
 use crate::core::Core;
-use crate::keyspace::Data;
-use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, KeyCounts, Progress};
 use crate::storage::staged_load::StagedLoad;
-use crate::storage::{LoadState, rdb_file, read_whole};
+use crate::storage::{rdb_file, read_whole};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_millis(1);
@@ -37,17 +35,6 @@ pub struct FileLoad {
     started: Instant,
 }
 
-view! {
-    /// Reads an RDB file and reports the progress. It changes no keys.
-    pub struct RdbReader<'a> {
-        env: &'a Env,
-        cluster: &'a Cluster,
-        data: &'a Data,
-        loading: &'a mut LoadState,
-    }
-    pub fn rdb_reader(&mut self);
-}
-
 /// Reads the keys of `slots` from the file at `path`. Ends the process if the file cannot be used.
 pub async fn read_slots(core: &RefCell<Core>, path: &Path, slots: SlotSet) -> StagedLoad {
     let reading = read_file(core, path, Some(slots)).await;
@@ -58,18 +45,17 @@ pub async fn read_slots(core: &RefCell<Core>, path: &Path, slots: SlotSet) -> St
 
 /// Reads the keys of `slots`, or all, from the file at `path` if there is one. Ends the process if it cannot be used.
 pub async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>) -> Option<FileLoad> {
-    let mut reading =
-        FileLoad::open(core.borrow_mut().rdb_reader(), path).unwrap_or_else(|why| fatal(&why))?;
+    let mut reading = FileLoad::open(&mut core.borrow_mut(), path).unwrap_or_else(|why| fatal(&why))?;
     if let Some(slots) = slots {
         reading.staged.restrict_to(slots);
     }
     loop {
-        let progress = reading.step(core.borrow_mut().rdb_reader(), SLICE);
+        let progress = reading.step(&mut core.borrow_mut(), SLICE);
         match progress.unwrap_or_else(|why| fatal(&why)) {
             Progress::Complete => return Some(reading),
             Progress::NeedsInput => {
                 let bytes = reading.read().await.unwrap_or_else(|why| fatal(&why));
-                core.borrow_mut().rdb_reader().loading.advance(bytes);
+                core.borrow_mut().loading.advance(bytes);
             }
             Progress::More => core.borrow_mut().scheduler.keep_awake(),
         }
@@ -79,29 +65,29 @@ pub async fn read_file(core: &RefCell<Core>, path: &Path, slots: Option<SlotSet>
 
 impl FileLoad {
     /// Opens the file at `path`; `None` if there is none.
-    fn open(reader: RdbReader<'_>, path: &Path) -> Result<Option<FileLoad>, String> {
+    fn open(core: &mut Core, path: &Path) -> Result<Option<FileLoad>, String> {
         let name = format!("Fatal error loading the DB {}", path.display());
-        let (file, size) = match read_whole(reader.env, path) {
+        let (file, size) = match read_whole(&core.env, path) {
             Ok(opened) => opened,
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(e) => return Err(format!("{name}: {}. Exiting.", reason(&e))),
         };
-        reader.loading.begin(reader.env.now_ms(), size);
+        core.loading.begin(core.env.now_ms(), size);
         // A replica keeps expired keys until its master deletes them.
         // A replica waits for its master's deletions. So do the replicas of the process after DEBUG RELOAD.
-        let keeps = reader.cluster.myself().is_replica() || reader.env.process().replication().is_used();
+        let keeps = core.cluster.myself().is_replica() || core.env.process().replication().is_used();
         let staged = StagedLoad::begin(
-            reader.env,
-            reader.data,
+            &core.env,
+            &core.data,
             if keeps { ExpiredPolicy::Keep } else { ExpiredPolicy::Drop },
         );
-        let has_siblings = reader.env.process().core_count() > 1;
+        let has_siblings = core.env.process().core_count() > 1;
         Ok(Some(FileLoad { file, name, has_siblings, staged, buffer: Vec::new(), started: Instant::now() }))
     }
 
     /// Works for about `limit`, or until [`FileLoad::read`] is needed.
-    fn step(&mut self, reader: RdbReader<'_>, limit: Duration) -> Result<Progress, String> {
-        self.staged.load_slice(reader.env, reader.data, limit).map_err(|why| self.failure(&why))
+    fn step(&mut self, core: &mut Core, limit: Duration) -> Result<Progress, String> {
+        self.staged.load_slice(&core.env, &core.data, limit).map_err(|why| self.failure(&why))
     }
 
     /// Reads the next part of the file. Returns its length.
@@ -156,9 +142,8 @@ pub fn reload_rdb_file(core: &mut Core, present: ExistingKeys) -> Result<(), Str
 
 fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
     let path = rdb_file(&core.env);
-    let mut reading =
-        FileLoad::open(core.rdb_reader(), &path)?.ok_or(format!("There is no file {}", path.display()))?;
-    while reading.step(core.rdb_reader(), Duration::MAX)? == Progress::NeedsInput {
+    let mut reading = FileLoad::open(core, &path)?.ok_or(format!("There is no file {}", path.display()))?;
+    while reading.step(core, Duration::MAX)? == Progress::NeedsInput {
         block_on(reading.read())?;
     }
     core.data.before_reload();

@@ -10,10 +10,10 @@ use base::Slot;
 use base::probe::{self, Mark};
 use cluster::{Cluster, Owner, SlotSet};
 
+use crate::core::Core;
 use crate::keyspace::Data;
-use crate::process::env::Env;
+use crate::storage::Aof;
 use crate::storage::aof::State;
-use crate::storage::{Aof, Saves};
 
 /// What a core has of each slot, as far as it knows.
 #[derive(Debug, Clone, Default)]
@@ -53,58 +53,48 @@ pub fn resolve_claims(claims: &mut [Claim]) {
     }
 }
 
-view! {
-    /// Compares the slots of a core with its keys.
-    pub struct Ownership<'a> {
-        cluster: &'a Cluster,
-        data: &'a Data,
+/// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
+pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
+    let myself = cluster.myself();
+    // A replica that lags must not count beside its master in the same process.
+    let counts = |slot: &Slot| {
+        (myself.is_master() || !is_slot_in_process(cluster, *slot)) && !arriving.contains(*slot)
+    };
+    let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
+    let mut parts = SlotSet::default();
+    if cluster.has_open_slots() && myself.is_master() {
+        parts = Slot::all()
+            .filter(|slot| cluster.importing_from(*slot).is_some() && !myself.slots.contains(*slot))
+            .collect();
     }
-    pub fn ownership(&self);
+    Claim {
+        is_master: myself.is_master(),
+        epoch: myself.config_epoch,
+        slots: cluster.shard_slots().iter().filter(counts).collect(),
+        leaving: myself.slots.iter().filter(is_leaving).collect(),
+        parts,
+        arriving,
+        taken: SlotSet::default(),
+    }
 }
 
-impl Ownership<'_> {
-    /// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
-    pub fn claim(&self, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
-        let (cluster, myself) = (self.cluster, self.cluster.myself());
-        // A replica that lags must not count beside its master in the same process.
-        let counts =
-            |slot: &Slot| (myself.is_master() || !self.is_in_process(*slot)) && !arriving.contains(*slot);
-        let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
-        let mut parts = SlotSet::default();
-        if cluster.has_open_slots() && myself.is_master() {
-            parts = Slot::all()
-                .filter(|slot| cluster.importing_from(*slot).is_some() && !myself.slots.contains(*slot))
-                .collect();
-        }
-        Claim {
-            is_master: myself.is_master(),
-            epoch: myself.config_epoch,
-            slots: cluster.shard_slots().iter().filter(counts).collect(),
-            leaving: myself.slots.iter().filter(is_leaving).collect(),
-            parts,
-            arriving,
-            taken: SlotSet::default(),
-        }
-    }
+/// Whether this core or a sibling owns `slot`.
+pub fn is_slot_in_process(cluster: &Cluster, slot: Slot) -> bool {
+    is_in_process(cluster, slot)
+}
 
-    /// Whether this core or a sibling owns `slot`.
-    pub fn is_in_process(&self, slot: Slot) -> bool {
-        is_in_process(self.cluster, slot)
-    }
+/// Whether any database has keys in `slot`.
+pub fn has_keys_in(data: &Data, slot: Slot) -> bool {
+    data.keys().total_in_slot(slot) > 0
+}
 
-    /// Whether any database has keys in `slot`.
-    pub fn has_keys_in(&self, slot: Slot) -> bool {
-        self.data.keys().total_in_slot(slot) > 0
-    }
-
-    /// The slots of other nodes in which this master has keys that it does not import.
-    pub fn foreign_slots(&self) -> SlotSet {
-        let cluster = self.cluster;
-        let is_arriving = |slot| cluster.importing_from(slot).is_some() || cluster.is_offered(slot);
-        let is_foreign = |slot| cluster.is_foreign(slot) && !is_arriving(slot);
-        let slots = self.data.keys().all_slots_with_keys().filter(|slot| is_foreign(*slot));
-        if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
-    }
+/// The slots of other nodes in which this master has keys that it does not import.
+pub fn foreign_slots(core: &Core) -> SlotSet {
+    let cluster = &core.cluster;
+    let is_arriving = |slot| cluster.importing_from(slot).is_some() || cluster.is_offered(slot);
+    let is_foreign = |slot| cluster.is_foreign(slot) && !is_arriving(slot);
+    let slots = core.data.keys().all_slots_with_keys().filter(|slot| is_foreign(*slot));
+    if cluster.myself().is_master() { slots.collect() } else { SlotSet::default() }
 }
 
 /// Whether this core or a sibling owns `slot`.
@@ -116,30 +106,19 @@ pub fn is_in_process(cluster: &Cluster, slot: Slot) -> bool {
     }
 }
 
-view! {
-    /// Keeps the keys of slots that change cores in the files.
-    pub struct SlotFiles<'a> {
-        env: &'a Env,
-        data: &'a mut Data,
-        saves: &'a mut Saves,
-        aof: &'a mut Aof,
-    }
-    pub fn slot_files(&mut self);
-}
-
-impl SlotFiles<'_> {
+impl Aof {
     /// Syncs the AOF, because the source of an import deletes its keys after the claim. Returns whether it has them all.
     pub fn sync_imported_keys(&mut self) -> bool {
-        self.aof.finish();
-        !self.aof.has_error()
+        self.finish();
+        !self.has_error()
     }
+}
 
-    /// Call this before claiming slots whose keys were copied here. Those `from_sibling` are in the last save of the process.
-    pub fn store_imported_slots(&mut self, from_sibling: bool) {
-        self.data.add_dirty(1);
-        if !from_sibling && self.aof.state() != State::On && !self.env.config().persistence.save.is_empty() {
-            self.saves.schedule();
-        }
+/// Call this before claiming slots whose keys were copied here. Those `from_sibling` are in the last save of the process.
+pub fn store_imported_slots(core: &mut Core, from_sibling: bool) {
+    core.data.add_dirty(1);
+    if !from_sibling && core.aof.state() != State::On && !core.env.config().persistence.save.is_empty() {
+        core.saves.schedule();
     }
 }
 

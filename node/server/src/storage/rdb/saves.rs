@@ -28,9 +28,11 @@ use crate::process::folders;
 use crate::storage::rdb::commit::{Part, Plan, SaveOutcome};
 use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
-use crate::storage::rdb::ownership::{Claim, resolve_claims};
+use crate::storage::rdb::ownership::{Claim, claim_of, resolve_claims};
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL, Running};
-use crate::storage::slots_where;
+use crate::storage::rdb::saver::{current_file, end_if_over, is_save_due, note_save, saved_functions};
+use crate::storage::snapshots::is_snapshot_wanted;
+use crate::storage::{slots_where, snapshots};
 
 /// The time between two looks at how the other cores are getting on.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -92,7 +94,7 @@ pub fn begin_requested_save(core: &mut Core, scope: Scope) -> Result<(), Error> 
 /// Begins a background save if this core has reached a save point, or has scheduled one.
 pub fn save_if_due(core: &mut Core) {
     let is_running = |env: &Env| env.process().commits().is_running();
-    if core.stores_for_shutdown() || is_running(&core.env) || !core.saver().is_due() {
+    if core.stores_for_shutdown() || is_running(&core.env) || !is_save_due(core) {
         return;
     }
     // If that is not possible now, the save is still due the next time.
@@ -147,7 +149,7 @@ fn is_in_scope(scope: Scope, coordinator: u16, core: u16) -> bool {
 fn check_may_begin(core: &mut Core, scope: Scope) -> Result<(), Error> {
     let coordinator = core.env.index();
     let errors = core.on_cores(&core.all_cores(), |core| {
-        core.saver().end_if_over();
+        end_if_over(core);
         let is_saving = core.saves.is_requested() && is_in_scope(scope, coordinator, core.env.index());
         // A suspended script is half a transaction. One that began after a shutdown has paused writes only reads.
         let busy = || core.busy_script_error().filter(|_| !core.stores_for_shutdown());
@@ -163,18 +165,17 @@ fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
     process.commits().cancel_and_wait();
     core.settle_slots_for_save(&cores);
     let reports = core.on_cores(&cores, |core| {
-        let is_requested = core.saver().end_if_over();
+        let is_requested = end_if_over(core);
         let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
-        let current = if is_forced { None } else { core.saver().current_file() };
-        let claim = core.ownership().claim(core.slots_copied_in(), |slot| core.is_slot_copied_out(slot));
+        let current = if is_forced { None } else { current_file(core) };
+        let claim = claim_of(&core.cluster, core.slots_copied_in(), |slot| core.is_slot_copied_out(slot));
         Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
     });
     let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
     let mut claims: Vec<Claim> = reports.iter().map(|report| report.claim.clone()).collect();
     resolve_claims(&mut claims);
     reports.iter_mut().zip(claims).for_each(|(report, claim)| report.claim = claim);
-    let saver = core.saver();
-    (plan_files(saver.env(), saver.cluster(), &reports), reports)
+    (plan_files(&core.env, &core.cluster, &reports), reports)
 }
 
 /// The paths come from one configuration, although the siblings may not have heard of its last change.
@@ -226,9 +227,9 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     let mut aux = core.saved_replication_fields();
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
     let slots = Some(slots_where(|slot| !claim.arriving.contains(slot) && !claim.taken.contains(slot)));
-    let functions = core.saver().functions();
+    let functions = saved_functions(&core.scripting);
     Some((
-        core.snapshotter().begin(SnapshotOptions { slots, aux, functions, on_flush: OnFlush::Cancel }),
+        snapshots::begin_snapshot(core, SnapshotOptions { slots, aux, functions, on_flush: OnFlush::Cancel }),
         temporary,
     ))
 }
@@ -243,7 +244,7 @@ fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
     let were_scheduled = core.on_cores(&cores, |core| {
         let was_scheduled = core.saves.is_scheduled();
         if let Some((id, temporary)) = begin_snapshot(core, &plan, &reports) {
-            match files::write_blocking(&mut core.snapshotter(), id, temporary) {
+            match files::write_blocking(core, id, temporary) {
                 Ok(()) => _ = commits.note_written(plan.id),
                 Err(_) => commits.abandon(plan.id, SaveOutcome::Failed),
             }
@@ -257,7 +258,7 @@ fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
         let Part { holding, temporary: Some(temporary), .. } = &plan.parts[index] else { return };
         if is_saved {
             let dirty = core.data.dirty();
-            return core.saver().note_save(dirty, holding.stamp);
+            return note_save(core, dirty, holding.stamp);
         }
         if commits.leaves_files(plan.id) {
             // It may not exist.
@@ -292,7 +293,7 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
         (process.commits(), core.borrow().env.config().persistence.rdb_save_incremental_fsync);
     let end = async || {
         while commits.outcome(commit).is_none() {
-            if !core.borrow_mut().snapshotter().is_wanted(snapshot) {
+            if !is_snapshot_wanted(&core.borrow_mut(), snapshot) {
                 commits.abandon(commit, SaveOutcome::Flushed);
             }
             executor::sleep(POLL_INTERVAL).await;
@@ -301,7 +302,7 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
     };
     match future::or(end(), files::write_temporary(&core, snapshot, &temporary, incremental)).await {
         Ok(()) if commits.note_written(commit) => {
-            if !core.borrow_mut().snapshotter().is_wanted(snapshot) {
+            if !is_snapshot_wanted(&core.borrow_mut(), snapshot) {
                 commits.abandon(commit, SaveOutcome::Flushed);
             }
             let process = process.clone();
@@ -315,5 +316,5 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
         // It may not exist.
         let _ = executor::remove(&temporary).await;
     }
-    core.borrow_mut().saver().end_if_over();
+    end_if_over(&mut core.borrow_mut());
 }

@@ -10,10 +10,7 @@ use resp::parse_integer;
 use crate::client::call::Call;
 use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
-use crate::mesh::Mesh;
 use crate::mesh::message::Message;
-use crate::process::env::Env;
-use crate::telemetry::Telemetry;
 use crate::telemetry::hotkeys::TrackingOptions;
 
 const COUNT: usize = 10;
@@ -53,17 +50,6 @@ const STARTED: Error = Error::new("ERR hotkey tracking session already in progre
 
 const NOT_STOPPED: Error = Error::new("ERR hotkey tracking session in progress, stop tracking first");
 
-view! {
-    /// Starts and stops the tracking of hot keys.
-    pub struct HotKeyTracker<'a> {
-        env: &'a Env,
-        telemetry: &'a mut Telemetry,
-        mesh: &'a mut Mesh,
-        cluster: &'a Cluster,
-    }
-    pub fn hot_key_tracker(&mut self);
-}
-
 /// HOTKEYS START METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio] [SLOTS count slot ...]
 pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     start_tracking(core, call.args, false)?;
@@ -73,7 +59,7 @@ pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// Starts tracking on this core, or on all cores of the process. If it is refused, no core starts.
 pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> CommandResult {
-    let HotKeyTracker { env, telemetry, mesh, cluster } = core.hot_key_tracker();
+    let Core { env, telemetry, mesh, cluster, .. } = core;
     let options = parse(args)?;
     let foreign =
         options.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
@@ -103,7 +89,7 @@ fn serves(cluster: &Cluster, slot: Slot, of_process: bool) -> bool {
 
 /// HOTKEYS STOP
 pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let HotKeyTracker { env, telemetry, .. } = core.hot_key_tracker();
+    let Core { env, telemetry, .. } = core;
     match telemetry.hotkeys.is_on() {
         true => {
             telemetry.stop_hot_keys(env);
@@ -116,7 +102,7 @@ pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// HOTKEYS RESET
 pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let HotKeyTracker { env, telemetry, .. } = core.hot_key_tracker();
+    let Core { env, telemetry, .. } = core;
     // Across the process either all cores refuse or none.
     if telemetry.hotkeys.is_on() || call.part.is_some() && env.process().tracks_keys() {
         return Err(NOT_STOPPED);

@@ -9,13 +9,11 @@ use std::cmp::Reverse;
 use std::ops::RangeInclusive;
 
 use base::{SLOT_COUNT, Slot};
-use cluster::Cluster;
 use commands::{Args, Error, error};
 use resp::{Reply, parse_integer};
 
-use crate::keyspace::Data;
+use crate::core::Core;
 use crate::process::env::Env;
-use crate::telemetry::Telemetry;
 use crate::telemetry::hotkeys::report::Report;
 
 const BAD_SLOT: Error = Error::new("ERR Invalid or out of range slot");
@@ -36,28 +34,15 @@ const KEY_COUNT: usize = 0;
 /// A slot and its metrics.
 pub type Row = (Slot, [u64; METRICS.len()]);
 
-view! {
-    /// Reads the key counts and the costs of the slots of this shard.
-    pub struct SlotReader<'a> {
-        env: &'a Env,
-        telemetry: &'a Telemetry,
-        cluster: &'a Cluster,
-        data: &'a Data,
-    }
-    pub fn slot_reader(&self);
-}
-
 /// The parsed arguments.
 enum Query {
     Range(RangeInclusive<Slot>),
     Order { metric: usize, ascending: bool, limit: usize },
 }
 
-impl SlotReader<'_> {
-    /// The results of HOTKEYS for the slots of this shard; `None` if nothing was tracked.
-    pub fn hot_keys(&self) -> Option<Report> {
-        self.telemetry.hot_keys_report(self.cluster.shard_slots())
-    }
+/// The results of HOTKEYS for the slots of this shard; `None` if nothing was tracked.
+pub fn hot_keys(core: &Core) -> Option<Report> {
+    core.telemetry.hot_keys_report(core.cluster.shard_slots())
 }
 
 /// How many of the metrics are available.
@@ -66,17 +51,17 @@ fn known(env: &Env) -> usize {
 }
 
 /// The metrics of this core for the requested slots, ordered by slot.
-pub fn collect(reader: &SlotReader<'_>, args: &Args<'_>) -> Result<Vec<Row>, Error> {
-    let query = parse(reader.env, args)?;
+pub fn collect(core: &Core, args: &Args<'_>) -> Result<Vec<Row>, Error> {
+    let query = parse(&core.env, args)?;
     let is_asked = |slot: &Slot| match &query {
         Query::Range(range) => range.contains(slot),
         Query::Order { .. } => true,
     };
     let row = |slot: Slot| {
-        let (keys, cost) = (reader.data.keys().total_in_slot(slot) as u64, reader.telemetry.slot_cost(slot));
+        let (keys, cost) = (core.data.keys().total_in_slot(slot) as u64, core.telemetry.slot_cost(slot));
         (slot, [keys, cost.cpu_us, cost.bytes_in, cost.bytes_out])
     };
-    Ok(reader.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
+    Ok(core.cluster.shard_slots().iter().filter(is_asked).map(row).collect())
 }
 
 /// Merges the metrics of another core.
