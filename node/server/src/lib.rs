@@ -32,6 +32,7 @@ mod storage;
 mod telemetry;
 mod tls;
 mod tracking;
+mod writes;
 
 pub use metrics::http;
 pub use runtime::Allocator;

@@ -21,7 +21,8 @@ use runtime::{allocator, executor, log, ring};
 
 use crate::cluster_node::bus;
 use crate::core::event_loop::EventLoop;
-use crate::core::{Core, cron};
+use crate::core::message::Message;
+use crate::core::{Core, Shared, cron};
 use crate::ingress::follow;
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::mesh::Mesh;
@@ -77,7 +78,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let config = descriptors::raise_limit(config, count, nodes);
     let explain = |failure| ports::explain(failure, &config, count);
     let listeners = Listeners::open(&config, count).map_err(explain)?;
-    let setups = prepare_cores(&config, &locations, clusters).map_err(explain)?;
+    let shared = Arc::new(Shared::new(&config, count));
+    let setups = prepare_cores(&config, &shared, &locations, clusters).map_err(explain)?;
     folders::unread::review(&config, &locations)?;
     cluster_state::save_new_cores(
         &config,
@@ -93,7 +95,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     allocator::move_to_shared(allocator::held_bytes());
     process.listeners().begin();
     process.wake_cores();
-    shutdown::wait_for_shutdown(&process);
+    shutdown::wait_for_shutdown(&process, &shared.shutdown);
     // Not earlier: a shutdown can be called off, and this message cannot.
     supervisor::notify("STOPPING=1\n");
     // While it is still listened at. Afterwards the file may be that of the next process.
@@ -143,7 +145,8 @@ fn assign_cores(config: &Config, count: usize, seats: &[Seat]) -> Result<Vec<Cor
 /// What a core's thread needs to start.
 struct CoreSetup {
     cluster: Cluster,
-    mesh: Mesh,
+    mesh: Mesh<Message>,
+    shared: Arc<Shared>,
     /// Listeners for the cluster bus.
     bus: Vec<OwnedFd>,
     /// Listeners for the metrics port; only the first core has any.
@@ -153,6 +156,7 @@ struct CoreSetup {
 /// Connects the cores with each other, and opens the ports of the cluster bus and of the metrics.
 fn prepare_cores(
     config: &Config,
+    shared: &Arc<Shared>,
     locations: &[CoreLocation],
     clusters: Vec<Cluster>,
 ) -> Result<Vec<CoreSetup>, String> {
@@ -171,7 +175,7 @@ fn prepare_cores(
             let options = listen::Options { bind: &config.ringmaster.metrics_bind, ..options };
             metrics = listen::listen_tcp(config.ringmaster.metrics_port, &options)?;
         }
-        setups.push(CoreSetup { cluster, mesh, bus, metrics });
+        setups.push(CoreSetup { cluster, mesh, shared: shared.clone(), bus, metrics });
     }
     Ok(setups)
 }
@@ -233,7 +237,7 @@ fn core_main(
         Ok(ring) => ring,
         Err(why) => return drop(report.send(Err(why))),
     };
-    let core = Core::new(index, process.clone(), config, ids, setup.cluster, setup.mesh);
+    let core = Core::new(index, process.clone(), setup.shared, config, ids, setup.cluster, setup.mesh);
     let core = Rc::new(RefCell::new(core));
     Core::set_self_ref(&core);
     let listeners: Vec<_> = setup.bus.iter().chain(&setup.metrics).map(AsRawFd::as_raw_fd).collect();
@@ -304,7 +308,12 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
     }
 }
 
-fn open_ring(process: &Process, core: u16, config: &Config, mesh: &Mesh) -> Result<ClientRing, String> {
+fn open_ring(
+    process: &Process,
+    core: u16,
+    config: &Config,
+    mesh: &Mesh<Message>,
+) -> Result<ClientRing, String> {
     let mut ring = ClientRing::new(process.api()).map_err(|e| match process.api() {
         Api::IoUring => ring::explain(&e, process.core_count()),
         Api::Epoll => format!("epoll cannot be set up: {e}"),

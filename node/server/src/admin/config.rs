@@ -17,12 +17,12 @@ use runtime::log::{notice, warning};
 use crate::client::call::Call;
 use crate::client::handlers::acl::set_default_password;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::Process;
 use crate::process::env::Env;
 use crate::process::settings::nth_port;
 use crate::storage::{Aof, folders};
-use crate::{process, tls};
+use crate::{process, storage, tls};
 
 /// CONFIG GET pattern [pattern ...]
 pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
@@ -97,17 +97,17 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
         let switches_log = change.changed.contains(&"appendonly");
-        check_files_can_change(&process, &change).map_err(refused)?;
+        check_files_can_change(core, &change).map_err(refused)?;
         new_password = change.changed.contains(&"requirepass");
         let config = apply(core, newest, change).map_err(refused)?;
         if switches_log {
             let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
-            core.switch_aof(config.persistence.appendonly).map_err(failed)?;
+            switch_aof(core, config.persistence.appendonly).map_err(failed)?;
         }
         Ok(config)
     })?;
     core.mesh.send_to_all(|| Message::Config(version, Box::new(config.clone())));
-    core.reconfigure(version, config);
+    core.adopt_config(version, config);
     if new_password {
         set_default_password(core, call)?;
     }
@@ -116,10 +116,10 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Refuses to begin new files during a shutdown. The process may end before they are complete.
-fn check_files_can_change(process: &Process, change: &Change) -> Result<(), SetError> {
+fn check_files_can_change(core: &Core, change: &Change) -> Result<(), SetError> {
     let begins_files =
         |name: &&&str| **name == "dir" || **name == "appendonly" && change.config.persistence.appendonly;
-    match change.changed.iter().find(begins_files).filter(|_| process.is_shutdown_requested()) {
+    match change.changed.iter().find(begins_files).filter(|_| core.shared.shutdown.is_requested()) {
         Some(name) => Err(SetError::Failed((*name).to_owned(), "The server is shutting down".to_owned())),
         None => Ok(()),
     }
@@ -254,4 +254,12 @@ pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     scripting.reset_statistics();
     call.client.reply_mut().ok();
     Ok(())
+}
+
+/// Turns the append-only file of this core on or off. This can fail, so it comes before the change is committed.
+fn switch_aof(core: &mut Core, on: bool) -> Result<(), &'static str> {
+    if on {
+        core.shared.aof_progress.begin_run();
+    }
+    storage::set_aof_enabled(core, on)
 }

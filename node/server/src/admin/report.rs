@@ -96,7 +96,7 @@ impl CoreReport {
             ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
             ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::handlers::collect(core, args)?),
             ServerCommand::Debug => CoreReport::Digests(digest::digests(&core.data, db, args)),
-            ServerCommand::FunctionStats => CoreReport::Functions(core.function_stats()?),
+            ServerCommand::FunctionStats => CoreReport::Functions(Functions::collect(core)?),
             ServerCommand::HotkeysGet => CoreReport::HotKeys(hot_keys(core)),
             ServerCommand::HotkeysStart => CoreReport::Started,
             ServerCommand::Info => CoreReport::Info(Info::collect(core, args, client, of_process)),

@@ -31,7 +31,7 @@ pub fn time(core: &Core, call: &mut Call<'_>) -> CommandResult {
 
 /// SHUTDOWN [NOSAVE | SAVE] [NOW] [FORCE] [SAFE] [FAILOVER] [ABORT]
 pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let Core { env, coordinator, scripting, shutdown, .. } = core;
+    let Core { env, shared, coordinator, scripting, shutdown, .. } = core;
     let words = &call.args[1..];
     let given = |name: &str| words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let known = |word: &&[u8]| {
@@ -44,7 +44,7 @@ pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(error::SYNTAX);
     }
     if given("abort") {
-        shutdown::abort(env.process())?;
+        shutdown::abort(env.process(), &shared.shutdown)?;
         call.client.reply_mut().ok();
         return Ok(());
     }
@@ -53,7 +53,7 @@ pub fn shutdown(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     notice!("User requested shutdown...");
     call.client.block();
-    shutdown.request(env, call.client.session(), flags);
+    shutdown.request(env, &shared.shutdown, call.client.session(), flags);
     Ok(())
 }
 

@@ -23,8 +23,9 @@ use crate::blocking::serve::run_again;
 use crate::command::Demand;
 use crate::coordinator::distinct;
 use crate::core::Core;
+use crate::core::message::Message;
+use crate::exec::admission;
 use crate::keyspace::{in_database, key_exists};
-use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 
 const SEARCHING: u8 = 0;
@@ -154,7 +155,7 @@ pub(super) enum Pop {
 fn may_pop(core: &Core, wait: &Blocked, keys: &[Bytes]) -> bool {
     !core.coordinator.in_transaction()
         && !core.env.process().any_core_holds_writes()
-        && core.check_owner(Demand::resumed(wait.command), false).is_ok()
+        && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
         && keys.iter().all(|key| core.admits_writes_in(key_slot(key)))
 }
 

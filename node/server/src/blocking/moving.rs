@@ -9,11 +9,11 @@ use cluster::{NodeIndex, Owner};
 use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, offload_restore, unblock};
+use crate::blocking::{Blocked, SlotTransfer, offload_restore, unblock};
 use crate::client::reply_queue::ReplyEntry;
 use crate::cluster_node::route::{Route, RouteFlags, blocked_client_error, core_of_node};
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::session::SessionId;
 
 /// How often a wait is passed on in a row. The limit breaks a loop between cores that each take the other for the owner.
@@ -136,6 +136,15 @@ fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
         _ => {
             probe::mark(Mark::BlockedClientIsTurnedAway);
             cancel_blocked(core, session, Some(&error));
+        }
+    }
+}
+
+impl Core {
+    pub fn slot_transfer(&self, slot: Slot) -> SlotTransfer {
+        SlotTransfer {
+            is_sending: self.migration.holds_writes_in(slot),
+            is_importing: self.migration.is_importing(slot),
         }
     }
 }

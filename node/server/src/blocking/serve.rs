@@ -15,9 +15,10 @@ use crate::client::permissions::permit_session;
 use crate::client::postponed::Postponed;
 use crate::command::Demand;
 use crate::core::Core;
+use crate::exec::admission;
 use crate::keyspace::with_expired_keys;
 use crate::process::session::SessionId;
-use crate::tracking;
+use crate::{migration, tracking};
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again
 /// keeps its place in the queue.
@@ -77,7 +78,8 @@ pub fn serve_local_waiters(core: &mut Core) -> bool {
 
 /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
 pub(super) fn is_held_back(core: &Core, wait: &Blocked) -> bool {
-    core.check_owner(Demand::resumed(wait.command), core.slot_transfer(wait.slot).is_sending).is_err()
+    admission::check_owner(core, Demand::resumed(wait.command), core.slot_transfer(wait.slot).is_sending)
+        .is_err()
 }
 
 /// Runs the command of a blocked client again. The client gets its reply, or stays blocked and keeps its place.
@@ -129,7 +131,7 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
         Err(error) => (core.telemetry.reject_command(command, error), WaitResult::Refused),
     };
     if let Err(error) = outcome {
-        core.blocked_command_failed(session, &error);
+        migration::fail_import_of(core, session, &error);
         core.telemetry.fail(&mut reply, mark, &error);
     }
     set_log_client(core, session, log_mark);

@@ -7,9 +7,11 @@ use crate::blocking::clients::Scope;
 use crate::blocking::{Blocked, WaitClaim};
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::session::SessionId;
+use crate::{ingress, migration, replication};
 
 const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
@@ -28,7 +30,7 @@ pub enum WaitResult {
 /// the reply of a timeout.
 pub fn unblock(core: &mut Core, session: SessionId, with_error: bool) {
     let error = with_error.then_some(UNBLOCKED);
-    if !core.end_wait_for_replicas(session, error.as_ref()) && core.blocked.can_unblock(session) {
+    if !end_wait_for_replicas(core, session, error.as_ref()) && core.blocked.can_unblock(session) {
         cancel_blocked(core, session, error.as_ref());
     }
 }
@@ -65,7 +67,7 @@ pub fn abandon_wait(core: &mut Core, index: u32) {
 /// Ends a wait without running the command again: on timeout, or with `error`.
 pub(super) fn cancel_blocked(core: &mut Core, session: SessionId, error: Option<&Error>) {
     if let Some(error) = error {
-        core.blocked_command_failed(session, error);
+        migration::fail_import_of(core, session, error);
     }
     let Core { telemetry, blocked, .. } = core;
     match blocked.get(session).and_then(Blocked::claim) {
@@ -142,4 +144,27 @@ pub fn resume_client(
     }
     clients.resume_receiving_at(session.index);
     clients.queue_flush(session.index);
+}
+
+impl Core {
+    /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
+    /// `counts`: the command has run. For the copy of a wait, the client's core ends the wait when it gets the reply.
+    pub fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
+        let offset = self.replication.offset();
+        match context.reply_seq {
+            Some(reply_seq) => ingress::answer(self, context.session, reply_seq, reply),
+            None if context.session.core != self.env.index() => {
+                ingress::end_wait(self, context.session, reply)
+            }
+            None => resume_client(&mut self.clients, context.session, reply, counts, offset),
+        }
+    }
+}
+
+/// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
+fn end_wait_for_replicas(core: &mut Core, session: SessionId, error: Option<&Error>) -> bool {
+    match error {
+        Some(error) => replication::refuse_wait(core, session, error.clone()),
+        None => replication::answer_wait(core, session),
+    }
 }

@@ -26,7 +26,7 @@ use crate::client::permissions::{self};
 use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::listeners::ListenerKind;
@@ -218,7 +218,7 @@ pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
 }
 
 impl MovingClient {
-    fn into_message(self) -> SizedMessage {
+    fn into_message(self) -> SizedMessage<Message> {
         let Options { name, lib_name, lib_version, .. } = &self.options;
         let texts = [
             self.addresses.0.as_bytes(),

@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 use resp::{Proto, Reply};
 
 use crate::client::reply_queue::to_bytes;
-use crate::mesh::Mesh;
 use crate::mesh::sized_message::SizedMessage;
+use crate::mesh::{Mesh, Payload};
 
 /// Something that replies may wait for.
 #[derive(Debug, Clone, Copy)]
@@ -154,7 +154,7 @@ impl HeldReplies {
 
     /// Holds the replies that this iteration has written for siblings, if they must wait.
     #[inline]
-    pub(super) fn hold_for_siblings(&mut self, mesh: &mut Mesh) {
+    pub(super) fn hold_for_siblings(&mut self, mesh: &mut Mesh<impl Payload>) {
         if self.passed.covers(&self.required) && self.batches.is_empty() {
             return;
         }
@@ -169,7 +169,7 @@ impl HeldReplies {
 
     /// Removes the batches that may leave now. Those of siblings go to `mesh`, and those of clients to `release`.
     #[inline]
-    pub(super) fn release(&mut self, mesh: &mut Mesh, mut release: impl FnMut(u32, Reply)) {
+    pub(super) fn release(&mut self, mesh: &mut Mesh<impl Payload>, mut release: impl FnMut(u32, Reply)) {
         if !std::mem::take(&mut self.has_advanced) {
             return;
         }
@@ -204,8 +204,8 @@ impl HeldReplies {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::message::Message;
     use crate::mesh::connect_cores;
-    use crate::mesh::message::Message;
 
     /// Writes a reply to a client. Returns whether it was held.
     fn write(held: &mut HeldReplies, index: u32, needed: Marks, text: &str) -> bool {
@@ -220,7 +220,7 @@ mod tests {
     fn pass(held: &mut HeldReplies, source: Source, mark: u64) -> Vec<String> {
         let mut released = Vec::new();
         held.pass(source, mark);
-        held.release(&mut connect_cores(1)[0], |index, replies| {
+        held.release(&mut connect_cores::<Message>(1)[0], |index, replies| {
             released.push(format!("{index}:{}", String::from_utf8(replies.into_buffer()).unwrap()));
         });
         released

@@ -12,8 +12,10 @@ use runtime::log::{notice, warning};
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
+use crate::client::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::process::env::Env;
+use crate::replication;
 use crate::telemetry::Telemetry;
 
 /// Closes a client whose unsent replies exceed its output buffer limit.
@@ -22,7 +24,7 @@ pub(super) fn check_output(core: &mut Core, index: u32) {
     let Core { env, clients, .. } = core;
     let Some(client) = clients.get(index) else { return };
     let (unsent, limit) = match client.role() {
-        Role::Replica => core.replica_backlog(index),
+        Role::Replica => replica_backlog(core, index),
         _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
     };
     let Core { env, clients, telemetry, .. } = core;
@@ -100,7 +102,7 @@ fn can_be_evicted(client: &Client) -> bool {
 }
 
 fn measure(core: &mut Core, client: &mut Client) {
-    let bytes = if can_be_evicted(client) { core.client_memory(client) } else { 0 };
+    let bytes = if can_be_evicted(client) { memory_of(core, client) } else { 0 };
     let total = &mut core.clients.client_bytes;
     *total += bytes as u64;
     *total -= std::mem::replace(&mut client.counted_bytes, bytes) as u64;
@@ -142,4 +144,9 @@ fn client_limit(env: &Env) -> Option<u64> {
         percent => limits.maxmemory / 100 * percent.unsigned_abs(),
     };
     Some(limit / env.process().core_count() as u64)
+}
+
+/// The bytes of the stream that the replica at `index` has yet to get, and their limit.
+fn replica_backlog(core: &Core, index: u32) -> (u64, BufferLimit) {
+    (core.replication.unsent_to_replica(index), replication::replica_output_limit(core.env.config()))
 }

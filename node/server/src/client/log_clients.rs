@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::session::SessionId;
 
 /// Records `session` as the sender of the entries since `mark`.

@@ -16,6 +16,7 @@ use crate::client::Clients;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::client::handlers::describe;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -208,7 +209,7 @@ pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8]
             context: context(client),
             object: args[0].to_vec(),
             username: user.to_vec(),
-            client: core.describe_client(client),
+            client: describe::describe(core, client),
         };
         core.access.log_denial(&core.env, &mut core.telemetry, event);
         return false;
@@ -262,7 +263,7 @@ pub fn permit(
     let Err(denial) = client.login.user.check_in(client.next_db().into(), &command, args) else {
         return Ok(());
     };
-    let line = core.describe_client(client);
+    let line = describe::describe(core, client);
     core.access.note_denial(
         &core.env,
         &mut core.telemetry,
@@ -356,7 +357,7 @@ pub fn refuse_call(core: &mut Core, call: &Call<'_>, denial: Denial) -> Error {
         () if call.may_block => Context::TopLevel,
         () => Context::Multi,
     };
-    let (user, line) = (call.client.user(), core.describe_client(call.client));
+    let (user, line) = (call.client.user(), describe::describe(core, call.client));
     core.access.note_denial(
         &core.env,
         &mut core.telemetry,
@@ -376,7 +377,7 @@ fn session_line(core: &mut Core, session: SessionId) -> String {
         return format!("client {} of core {}", session.index, session.core);
     }
     let Some(client) = core.clients.take(session) else { return String::new() };
-    let line = core.describe_client(&client);
+    let line = describe::describe(core, &client);
     core.clients.put(client);
     line
 }
@@ -423,7 +424,7 @@ fn refresh_user(core: &Core, client: &mut Client, users: &Users) -> bool {
     };
     let stays = Arc::ptr_eq(user, before)
         || user.allows_channels_of(before)
-        || core.allows_subscriptions(client, user);
+        || describe::allows_subscriptions(core, client, user);
     client.login = Login::new(user.clone(), client.login.authenticated, users);
     stays
 }

@@ -18,6 +18,7 @@ use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Wait, WaitKind};
 use crate::telemetry::Fields;
+use crate::{migration, replication};
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;
@@ -65,7 +66,7 @@ pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         && matches!(call.kind, ServerCommand::ClusterReplicate)
         && core.replication.is_stopped()
     {
-        core.restart_replication();
+        replication::reconnect(core);
     }
     if may_fail && core.node.cannot_save() && outcome.is_ok() && !call.client.is_blocked() {
         call.client.reply_mut().truncate(mark);
@@ -129,7 +130,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         }
     }
     if let Some((slot, to)) = handover_target(core, call) {
-        core.hand_over_slot(slot, to)?;
+        migration::hand_over(core, &[slot], to)?;
         call.client.reply_mut().ok();
         return Ok(());
     }
@@ -208,7 +209,7 @@ fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> R
     let is_party = core.cluster.serves(slot)
         || core.cluster.importing_from(slot).is_some()
         || matches!(action, SetSlot::Importing(_));
-    let is_online = !is_party || core.replication.electable_replicas_have(&mut core.cluster, 0);
+    let is_online = !is_party || core.replication.electable_replicas_have(&core.cluster, 0);
     // A transaction cannot wait.
     if replicas == 0 && is_online || !call.may_block {
         return Ok(false);

@@ -27,6 +27,7 @@ use crate::client::connection::{Client, Role};
 use crate::cluster_node::nodes_file_state::{HeldMessage, Synced};
 use crate::cluster_node::{ClusterNode, quick_file, unsynced_file};
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::folders;
@@ -96,7 +97,7 @@ fn write_nodes_conf(core: &mut Core, write: Write) {
 }
 
 /// Sends a message to a sibling as soon as the changes that it announces are on disk.
-pub fn send_when_saved(core: &mut Core, core_index: u16, message: impl Into<SizedMessage>) {
+pub fn send_when_saved(core: &mut Core, core_index: u16, message: impl Into<SizedMessage<Message>>) {
     send_or_hold(core, HeldMessage::Message(core_index, message.into()));
 }
 

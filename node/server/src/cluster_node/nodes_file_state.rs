@@ -21,6 +21,7 @@ use runtime::ring::{ClientRing, Op, Token};
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::cluster_node::quick_file::{self, QuickFile};
 use crate::cluster_node::{ClusterNode, unsynced_file};
+use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::{CoreLocation, folders};
 
@@ -29,7 +30,7 @@ pub(super) enum HeldMessage {
     /// Bytes for another node.
     Packet(LinkId, Bytes),
     /// A message for the sibling with this core number.
-    Message(u16, SizedMessage),
+    Message(u16, SizedMessage<Message>),
 }
 
 /// Progress of writing `nodes.conf`.

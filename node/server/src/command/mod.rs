@@ -1,12 +1,7 @@
 //! What a subject needs to have a command checked and run, without depending on `exec`.
 
-use base::Slot;
+use commands::Error;
 use commands::table::{CommandRef, Flags};
-use commands::{Args, CommandResult, Error};
-use resp::Reply;
-
-use crate::client::exec_context::ExecContext;
-use crate::core::Core;
 
 const HELD_BACK: Error = Error::new("TRYAGAIN The key is being migrated, or writes to it are paused");
 
@@ -63,18 +58,3 @@ impl Obstacle {
 
 /// The refusal of a command that needs memory.
 pub const OUT_OF_MEMORY: Error = Error::new("OOM command not allowed when used memory > 'maxmemory'.");
-
-impl Core {
-    /// Runs a data command on the keys of this core, counts it, and applies and propagates its effects. `slot` is that of all its keys, if they share one.
-    #[inline]
-    pub fn run_data(
-        &mut self,
-        reply: &mut Reply,
-        command: CommandRef,
-        args: &Args<'_>,
-        slot: Option<Slot>,
-        context: ExecContext,
-    ) -> CommandResult {
-        self.run_data_then(reply, command, args, slot, context, |_| ())
-    }
-}

@@ -8,10 +8,12 @@ use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use smallvec::SmallVec;
 
+use crate::client::permissions::update_users;
 use crate::coordinator::{Cores, Miss};
 use crate::core::Core;
+use crate::core::message::Message;
+use crate::eviction;
 use crate::keyspace::with_expired_keys;
-use crate::mesh::message::Message;
 
 /// How many milliseconds a coordinator waits for a busy core before it serves its other clients. The time doubles with each
 /// failure in a row, so that a core with many slow commands is held in the end.
@@ -150,5 +152,21 @@ fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&m
         // SAFETY: the claim has these cores. A core is not `Send` because of its `Rc`s, which only its tasks share, and these wait with its thread. Of
         // the variables of that thread, a job of `visit_cores` uses only those that the lock brings along.
         Runner::Visitor => unsafe { process.coordinator_lock().visit(sender, core, cores, run) },
+    }
+}
+
+impl Core {
+    /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
+    /// transaction may write here.
+    pub fn prepare_for_job(&mut self, is_first: bool) -> bool {
+        if is_first {
+            self.telemetry.timer().stop();
+            self.scheduler.wake_cron();
+            update_users(self);
+            eviction::make_room(self);
+        }
+        // A replica gets no writes from a transaction, and goes on with those of its master while a script is suspended.
+        // Nor does a core with a suspended script of its own, whose writes must not wait for the transaction's.
+        !self.replication.is_replica() && !self.scripting.is_suspended()
     }
 }

@@ -25,10 +25,8 @@ use runtime::clock::TscInstant;
 pub use runtime::coordinator::CoreSet;
 use smallvec::SmallVec;
 use store::DbIndex;
-pub use turns::Turns;
+pub use turns::{Turns, end_turn};
 
-use crate::mesh::Mesh;
-use crate::mesh::message::Message;
 use crate::process::Process;
 use crate::process::session::SessionId;
 
@@ -217,9 +215,9 @@ impl Coordinator {
     }
 
     /// Tells the cores whose transactions this one has held back to try again.
-    pub fn retry_postponed(&mut self, mesh: &mut Mesh) {
+    pub fn retry_postponed(&mut self, mut retry: impl FnMut(u16)) {
         for core in mem::take(&mut self.postponed) {
-            mesh.send(core, || Message::RetryTransactions);
+            retry(core);
         }
     }
 

@@ -16,10 +16,11 @@ use smallvec::SmallVec;
 use crate::coordinator::jobs::{Runner, collect_results, gather};
 use crate::coordinator::{CoreSet, Cores, Miss, Share, distinct};
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::gates::Tickets;
-use crate::mesh::message::Message;
 use crate::process::Process;
 use crate::process::session::SessionId;
+use crate::{blocking, ingress};
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
@@ -47,10 +48,9 @@ impl Core {
 
     /// Whether a request of this client may take the lock on `cores` now. If not, it must be postponed until the turn comes.
     pub fn take_turn(&mut self, session: SessionId, cores: &CoreSet) -> bool {
-        let process = self.env.process().clone();
         !has_siblings(self)
             || self.busy_script_error().is_some()
-            || self.coordinator.take_turn(process.turns(), session, cores)
+            || self.coordinator.take_turn(&self.shared.turns, session, cores)
     }
 
     /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
@@ -164,13 +164,13 @@ impl Core {
     /// Serves the clients that are blocked on written keys. Within a transaction this is left to its end.
     pub fn serve_waiters(&mut self) {
         let mut needs_all = false;
-        while !self.coordinator.in_transaction() && self.serve_local_waiters() {
-            let cores = if needs_all { CoreSet::ALL } else { self.cores_of_waiter() };
+        while !self.coordinator.in_transaction() && blocking::serve_local_waiters(self) {
+            let cores = if needs_all { CoreSet::ALL } else { cores_of_waiter(self) };
             if self.begin_on(Some(&cores)).is_err() {
                 return;
             }
             // Its keys are not where this core expects them.
-            needs_all = !finish(self, true) && cores == self.cores_of_waiter();
+            needs_all = !finish(self, true) && cores == cores_of_waiter(self);
         }
     }
 
@@ -283,6 +283,12 @@ impl Core {
         lock(self, &CoreSet::ALL, |_| false);
         close(self);
     }
+
+    /// The BUSY error, if a script keeps this core or the lock busy.
+    pub fn busy_script_error(&self) -> Option<Error> {
+        let is_lock_busy = self.env.process().suspended_scripts().load(SeqCst) > 0;
+        (self.scripting.is_busy() || is_lock_busy).then(|| self.scripting.busy())
+    }
 }
 
 fn has_siblings(core: &Core) -> bool {
@@ -334,7 +340,7 @@ fn finish(core: &mut Core, serves_blocked: bool) -> bool {
         && let Some(core_index) = seal_shares(core, &end_batch, serves)
     {
         core.coordinator.miss = None;
-        core.serve_cross_core_waiter(core_index);
+        ingress::rerun_cross_core_wait(core, core_index);
         serves = core.coordinator.miss != Some(Miss::Taken);
         has_served |= serves;
     }
@@ -348,7 +354,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
     let (own, cores) = (core.env.index(), core.cores_of_transaction());
     let shares = core.visit_cores(&cores, |core| {
         end(core);
-        core.take_share()
+        take_share(core)
     });
     let (ties_own_log, mut number) = (core.coordinator.ties_own_log, None);
     let mut ticket = |has_share: &dyn Fn(u16, &Share) -> bool| {
@@ -366,7 +372,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
     };
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);
-        let is_due = serves_blocked && core.serve_local_waiters();
+        let is_due = serves_blocked && blocking::serve_local_waiters(core);
         core.publish_journal();
         core.update_gate();
         is_due
@@ -408,4 +414,15 @@ fn close(core: &mut Core) {
         }
         core.env.process().coordinator_lock().unlock(core.env.index());
     }
+}
+
+/// Ends what the open transaction adds to the logs of this core, and tells what that is.
+fn take_share(core: &mut Core) -> Share {
+    let (has_writes, awaits_aof) = (core.propagation.take_has_share(), !core.aof.is_settled());
+    Share { has_writes, awaits_aof, awaits_stream: core.journal_lags() }
+}
+
+/// The cores that are needed to serve the next blocked client of this core, as far as it knows.
+fn cores_of_waiter(core: &mut Core) -> CoreSet {
+    core.blocked.cores_of_next(&core.cluster).unwrap_or(CoreSet::ALL)
 }

@@ -4,7 +4,7 @@ use base::Slot;
 
 use crate::coordinator::distinct;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 
 #[test]
 fn cores_are_listed_once_and_in_order() {
@@ -63,7 +63,7 @@ fn a_postponed_coordinator_is_told_once_to_try_again() {
         coordinator.postpone(1);
     }
     for _ in 0..2 {
-        coordinator.retry_postponed(mesh);
+        coordinator.retry_postponed(|sibling| mesh.send(sibling, || Message::RetryTransactions));
     }
     mesh.send_early();
     assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryTransactions))));

@@ -12,9 +12,8 @@ use runtime::coordinator::{Claims, CoreSet};
 
 use crate::client::Clients;
 use crate::coordinator::Coordinator;
-use crate::mesh::Mesh;
-use crate::mesh::message::Message;
-use crate::process::env::Env;
+use crate::core::Core;
+use crate::core::message::Message;
 use crate::process::session::SessionId;
 
 /// Whose turn it is in a process.
@@ -59,18 +58,19 @@ impl Coordinator {
             .into_iter()
             .for_each(|session| clients.resume_postponed_one(session));
     }
+}
 
-    /// Passes the turn on, if this core has it. The clients that have waited must have had their chance.
-    #[inline]
-    pub fn end_turn(&mut self, env: &Env, mesh: &mut Mesh, clients: &mut Clients) {
-        if !mem::take(&mut self.has_turn) {
-            return;
-        }
-        self.spare.drain(..).for_each(|core| env.process().coordinator_lock().dismiss(core));
-        let mut claims = env.process().turns().claims();
-        claims.end(env.index(), |next| mesh.send(next, || Message::Turn));
-        if !self.awaiting_turn.is_empty() && claims.ask(env.index(), &self.wanted) {
-            self.begin_turn(clients);
-        }
+/// Passes the turn on, if this core has it. The clients that have waited must have had their chance.
+#[inline]
+pub fn end_turn(core: &mut Core) {
+    let Core { env, shared, mesh, clients, coordinator, .. } = core;
+    if !mem::take(&mut coordinator.has_turn) {
+        return;
+    }
+    coordinator.spare.drain(..).for_each(|core| env.process().coordinator_lock().dismiss(core));
+    let mut claims = shared.turns.claims();
+    claims.end(env.index(), |next| mesh.send(next, || Message::Turn));
+    if !coordinator.awaiting_turn.is_empty() && claims.ask(env.index(), &coordinator.wanted) {
+        coordinator.begin_turn(clients);
     }
 }

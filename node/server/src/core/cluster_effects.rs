@@ -15,7 +15,7 @@ use crate::cluster_node::nodes_file::{
     save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
 };
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::own_address;
 use crate::process::settings;
 use crate::pubsub::Kind;

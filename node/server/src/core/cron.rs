@@ -65,7 +65,7 @@ impl Core {
             && !may_expire
             && !self.replication.awaits_confirmation()
             && !self.ingress.has_lent_replies()
-            && !self.env.process().is_shutdown_requested()
+            && !self.shared.shutdown.is_requested()
     }
 
     /// Time until the next deadline of the cluster state machine.

@@ -30,7 +30,7 @@ use crate::core::Core;
 use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::{close_aof, commit_aof, finish_commit_sync};
-use crate::{ingress, replication, search, shutdown};
+use crate::{coordinator, ingress, replication, search, shutdown};
 use crate::{prefetch, tracking};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
@@ -128,7 +128,7 @@ impl EventLoop {
         core.run_postponed();
         core.serve_blocked();
         core.resume_clients();
-        core.coordinator.end_turn(&core.env, &mut core.mesh, &mut core.clients);
+        coordinator::end_turn(core);
         search::keep_up(core);
         core.limit_memory();
         core.mesh.gates_mut().end_closure();
@@ -168,7 +168,11 @@ impl EventLoop {
             let pieces = core.mesh.gates().begun();
             replication::confirm_writes(core);
             replication::push_stream(core);
-            if core.propagation.journal_mut().hold_replies(&core.env, &mut core.held_replies) {
+            if core.propagation.journal_mut().hold_replies(
+                &core.env,
+                &core.shared.journals,
+                &mut core.held_replies,
+            ) {
                 core.ingress.resume_behind_journal(&mut core.clients);
             }
             core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);

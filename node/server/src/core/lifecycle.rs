@@ -9,7 +9,7 @@ use crate::client::connection::Client;
 use crate::client::limits;
 use crate::client::pause::Throttle;
 use crate::client::transaction::Transaction;
-use crate::core::Core;
+use crate::core::{Core, Message};
 use crate::exec::admission::owner_refuses_commands;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor;
@@ -140,7 +140,7 @@ impl Core {
     pub fn resume_paused(&mut self) {
         self.clients.resume_postponed();
         self.blocked.retry_postponed();
-        self.coordinator.retry_postponed(&mut self.mesh);
+        self.coordinator.retry_postponed(|sibling| self.mesh.send(sibling, || Message::RetryTransactions));
         self.postponed.retry();
     }
 
@@ -150,5 +150,15 @@ impl Core {
             || self.replication.is_replica()
             || self.pause.until_ms(self.env.now_ms()).is_some();
         self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
+    }
+
+    /// Removes a closed client and everything that refers to it.
+    pub fn free_client(&mut self, index: u32) {
+        if self.clients.get(index).is_some_and(Client::is_master) {
+            replication::finish_kept_stream(self);
+        }
+        if let Some(client) = self.clients.take_at(index) {
+            self.forget_client(client);
+        }
     }
 }

@@ -8,7 +8,7 @@ use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
 use crate::client::{affinity, sockets};
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
 use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
 

@@ -12,9 +12,10 @@
 mod cluster_effects;
 pub mod cron;
 pub mod event_loop;
-mod hosts;
 mod lifecycle;
+pub mod message;
 mod messages;
+mod shared;
 #[cfg(test)]
 pub mod testing;
 
@@ -28,6 +29,7 @@ use cluster::Cluster;
 use config::Config;
 use runtime::{clock, executor};
 
+pub use self::shared::Shared;
 use crate::blocking::BlockedClients;
 use crate::client::Clients;
 use crate::client::held_replies::HeldReplies;
@@ -37,6 +39,7 @@ use crate::client::postponed::PostponedWork;
 use crate::cluster_node::ClusterNode;
 use crate::cluster_node::maintenance::Maintenance;
 use crate::coordinator::Coordinator;
+use crate::core::message::Message;
 use crate::defrag::Defrag;
 use crate::eviction::Eviction;
 use crate::ingress::Ingress;
@@ -65,11 +68,12 @@ pub struct Core {
     /// Reference to itself, for the tasks it starts.
     own: Weak<RefCell<Core>>,
     pub env: Env,
+    pub shared: Arc<Shared>,
     pub scheduler: Scheduler,
     pub random: Random,
     pub tls: tls::Settings,
     pub telemetry: Telemetry,
-    pub mesh: Mesh,
+    pub mesh: Mesh<Message>,
     pub clients: Clients,
     pub access: AccessControl,
     pub pause: Pause,
@@ -105,20 +109,22 @@ impl Core {
     pub fn new(
         index: u16,
         process: Arc<Process>,
+        shared: Arc<Shared>,
         config: Config,
         core_ids: Vec<NodeId>,
         cluster: Cluster,
-        mut mesh: Mesh,
+        mut mesh: Mesh<Message>,
     ) -> Core {
         let (cores, access) = (mesh.cores(), AccessControl::new(process.users()));
         let env = Env::new(index, process, config.clone());
         mesh.set_node_ids(core_ids);
         let mut core = Core {
             own: Weak::new(),
-            aof: Aof::new(&env),
-            replication: Replication::new(&env),
-            pubsub: PubSub::new(env.process().directory(index).clone()),
+            aof: Aof::new(&env, &shared.aof_progress),
+            replication: Replication::new(&env, shared.replication.clone()),
+            pubsub: PubSub::new(shared.directories[usize::from(index)].clone()),
             env,
+            shared,
             scheduler: Scheduler::new(),
             random: Random::new(random_u64()),
             tls: tls::Settings::default(),

@@ -11,7 +11,7 @@ use resp::Reply;
 use runtime::clock;
 
 use crate::client::reply_queue::to_bytes;
-use crate::core::Core;
+use crate::core::{Core, Shared};
 use crate::mesh::connect_cores;
 use crate::process::listeners::ListenerKind;
 use crate::process::{Process, settings};
@@ -32,6 +32,7 @@ impl Core {
         let mut config = Config::default();
         change(&mut config);
         let process = Arc::new(Process::for_test(config.clone(), cores));
+        let shared = Arc::new(Shared::new(&config, cores));
         let node = |(i, location)| ("127.0.0.1".to_owned(), settings::cluster_config(&config, i, location));
         let nodes = process.cores().iter().enumerate().map(node).collect();
         let clusters = cluster::bootstrap(nodes, &mut Random::from_number(1), clock::unix_ms());
@@ -41,7 +42,7 @@ impl Core {
             cluster.tick(clock::unix_ms());
             // They would write `nodes.conf` and open links.
             while cluster.poll_effect().is_some() {}
-            Core::new(index, process.clone(), config.clone(), ids.clone(), cluster, mesh)
+            Core::new(index, process.clone(), shared.clone(), config.clone(), ids.clone(), cluster, mesh)
         };
         (0..).zip(clusters.into_iter().zip(connect_cores(cores))).map(core).collect()
     }

@@ -13,6 +13,7 @@ use store::slab::{Evacuation, Mover};
 use crate::core::Core;
 use crate::defrag::trigger::Waste;
 use crate::defrag::{Defrag, must_wait};
+use crate::eviction::shared::SharedMemory;
 use crate::process::env::Env;
 use crate::scheduler::INTERVAL;
 
@@ -30,7 +31,7 @@ pub fn start_if_due(core: &mut Core) {
     if defrag.has_round {
         return;
     }
-    let Some(waste) = Waste::measure(env) else { return };
+    let Some(waste) = Waste::measure(env, &core.shared.memory) else { return };
     let version = (data.changes() + data.garbage().freed(), env.config_version());
     if defrag.trigger.fires(waste, &env.config().defrag, version, env.bus_now()) {
         defrag.has_round = true;
@@ -39,7 +40,7 @@ pub fn start_if_due(core: &mut Core) {
 }
 
 async fn round(core: Rc<RefCell<Core>>, before: Waste) {
-    let measure = || Waste::measure(&core.borrow_mut().env).unwrap_or(before);
+    let measure = || Waste::measure(&core.borrow().env, &core.borrow().shared.memory).unwrap_or(before);
     purge().await;
     let waste = measure();
     if begin_walk(&mut core.borrow_mut(), waste) {
@@ -96,7 +97,7 @@ async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Core) -> bool
             }
             if adjusted.elapsed() >= INTERVAL {
                 adjusted = Instant::now();
-                core.defrag.raise_effort(&core.env);
+                core.defrag.raise_effort(&core.env, &core.shared.memory);
             }
             let Some(pause) = run_slice(core, due.elapsed(), &mut step) else { return Some(()) };
             pause
@@ -108,9 +109,9 @@ async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Core) -> bool
 
 impl Defrag {
     /// As in Redis, the effort does not fall with the waste, or a round would take ever longer to end.
-    fn raise_effort(&mut self, env: &Env) {
+    fn raise_effort(&mut self, env: &Env, memory: &SharedMemory) {
         let config = &env.config().defrag;
-        if let Some(((_, effort), waste)) = self.walk.as_mut().zip(Waste::measure(env)) {
+        if let Some(((_, effort), waste)) = self.walk.as_mut().zip(Waste::measure(env, memory)) {
             *effort = waste.effort(config).max(config.cycle_max.min(*effort));
         }
     }

@@ -5,6 +5,7 @@
 
 use base::probe;
 
+use crate::eviction::shared::SharedMemory;
 use crate::eviction::used_memory;
 use crate::process::env::Env;
 use crate::process::resident::Resident;
@@ -28,8 +29,8 @@ pub(super) struct Waste {
 }
 
 impl Waste {
-    pub(super) fn measure(env: &Env) -> Option<Waste> {
-        let used = used_memory(env) + env.process().memory().used_by_siblings(env.index());
+    pub(super) fn measure(env: &Env, memory: &SharedMemory) -> Option<Waste> {
+        let used = used_memory(env) + memory.used_by_siblings(env.index());
         Some(Waste { used, bytes: Resident::read()?.anonymous.saturating_sub(used) })
     }
 

@@ -37,7 +37,7 @@ pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {
         false => Offer::GARBAGE,
     };
     let offer = Offer { score, keys: count(Keyspace::len), expiring: count(Keyspace::expires_len) };
-    core.env.process().memory().set_offer(core.env.index(), offer);
+    core.shared.memory.set_offer(core.env.index(), offer);
 }
 
 /// The number of keys in `offer` that the policy may evict.
@@ -48,13 +48,13 @@ fn candidates_of(env: &Env, offer: Offer) -> u64 {
 
 /// The number of keys of this core that the policy may evict, as last published.
 pub(super) fn own_candidates(core: &Core) -> u64 {
-    candidates_of(&core.env, core.env.process().memory().offer(core.env.index()))
+    candidates_of(&core.env, core.shared.memory.offer(core.env.index()))
 }
 
 /// The cores that have something to evict, with their scores and their numbers of candidates.
 fn offers_of(core: &Core) -> impl Iterator<Item = (u16, u64, u64)> {
     let offers = (0..core.env.process().core_count() as u16).map(|core_index| {
-        let offer = core.env.process().memory().offer(core_index);
+        let offer = core.shared.memory.offer(core_index);
         (core_index, offer.score, candidates_of(&core.env, offer))
     });
     offers.filter(|(_, _, candidates)| *candidates > 0)

@@ -8,13 +8,13 @@ use config::MaxmemoryPolicy;
 
 use crate::client::pause::Throttle;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::eviction::Eviction;
 use crate::eviction::choice::{
     best_core, find_candidate, must_not_evict, own_candidates, publish_offer, score_of_siblings,
 };
 use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
 use crate::keyspace::{evict_key, in_database};
-use crate::mesh::message::Message;
 use crate::scheduler::SLICE;
 use crate::telemetry::Telemetry;
 
@@ -69,7 +69,7 @@ pub fn make_room(core: &mut Core) {
 
 /// Called by the cron: publishes this core's memory, and has the event loop evict if that is necessary.
 pub fn check_memory(core: &mut Core) {
-    let (shared, has_siblings) = (core.env.process().memory(), core.env.process().core_count() > 1);
+    let (shared, has_siblings) = (&core.shared.memory, core.env.process().core_count() > 1);
     if mem::replace(&mut core.eviction.charges_seen, shared.charges()) != shared.charges() && has_siblings {
         find_candidate(core, CRON_SAMPLES);
     }
@@ -102,7 +102,7 @@ fn time_limit(tenacity: u32) -> Duration {
 
 /// Evicts keys, or has siblings do so, until memory is below the limit or `limit` has passed.
 fn evict_for(core: &mut Core, limit: Duration) -> EvictionResult {
-    let is_loading = core.is_loading();
+    let is_loading = core.loading.is_loading();
     let is_forbidden = is_loading || must_not_evict(core);
     core.telemetry.timer().stop();
     let start = Instant::now();
@@ -145,13 +145,13 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
         } else if must_stop() {
             return EvictionResult::MoreToEvict;
         }
-        let is_loading = core.is_loading();
+        let is_loading = core.loading.is_loading();
         if has_siblings && !is_forbidden {
             find_candidate(core, 1);
         }
         publish_offer(core, is_loading);
         let Some(core_index) = best_core(core) else { return EvictionResult::NothingToEvict };
-        let (shared, limit) = (core.env.process().memory(), core.eviction.limit);
+        let (shared, limit) = (&core.shared.memory, core.eviction.limit);
         if core_index != own && shared.debt(core_index) >= limit.debt_max {
             return EvictionResult::WaitingFor(core_index);
         }
@@ -165,7 +165,7 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
 /// Frees what this core owes, as long as no sibling has keys that should go first. The rest of the debt is cancelled, and
 /// so is charged anew. Returns false if some is left for later.
 fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bool) -> bool {
-    let debt = core.env.process().memory().debt(core.env.index());
+    let debt = core.shared.memory.debt(core.env.index());
     if debt == 0 {
         return true;
     }
@@ -197,7 +197,7 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
     }
     settle(core, paid);
     // A sibling that has charged this core meanwhile has sent no message, because there was a debt already.
-    core.eviction.is_due |= core.env.process().memory().debt(core.env.index()) > 0;
+    core.eviction.is_due |= core.shared.memory.debt(core.env.index()) > 0;
     paid == debt
 }
 

@@ -31,12 +31,12 @@ pub fn publish_memory(core: &mut Core) {
 /// The same, and clears `paid` bytes of its debt.
 pub(super) fn settle(core: &mut Core, paid: i64) {
     // First, or a sibling might evict keys for garbage that it does not know of.
-    let is_loading = core.is_loading();
+    let is_loading = core.loading.is_loading();
     publish_offer(core, is_loading);
     core.mesh.measure_buffers();
     let counted = counted_memory(core);
     core.eviction.published = counted;
-    core.env.process().memory().publish(core.env.index(), used_memory(&core.env), counted, paid);
+    core.shared.memory.publish(core.env.index(), used_memory(&core.env), counted, paid);
 }
 
 /// The memory of this core that counts toward `maxmemory`.
@@ -59,7 +59,7 @@ pub fn publish_change(core: &mut Core) -> i64 {
 #[inline]
 pub(super) fn excess(core: &mut Core) -> i64 {
     let unpublished = publish_change(core);
-    (core.env.process().memory().balance() + unpublished).saturating_sub(core.eviction.limit.bytes)
+    (core.shared.memory.balance() + unpublished).saturating_sub(core.eviction.limit.bytes)
 }
 
 /// Whether the process enforces `maxmemory` and is more than a quarter over it. Indexes are not built further then. The
@@ -90,5 +90,23 @@ impl Limit {
             step,
             debt_max: base::probe::limit((share / DEBTS_PART) as usize, 1).max(step as usize) as i64,
         }
+    }
+}
+
+impl Core {
+    /// Bytes of this core that eviction does not count (`mem_not_counted_for_evict`). These are the buffers for
+    /// replicas and the append-only file, which evicting keys would not free, because each deletion is written to both.
+    /// Nor must keys be evicted because others are on their way to a sibling, or for buffers that have a limit of their own.
+    pub fn not_counted_for_eviction(&self) -> u64 {
+        self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
+            + self.replication.staged_bytes()
+            // Like the pages that a forked child keeps.
+            + self.data.snapshots().buffered_bytes() as u64
+            + self.aof.buffered()
+            + self.migration.duplicated_bytes()
+            + self.mesh.memory()
+            + self.postponed.frame_bytes()
+            + self.clients.pushed_bytes()
+            + self.eviction.search_bytes()
     }
 }

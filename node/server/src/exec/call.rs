@@ -259,4 +259,17 @@ impl Core {
             self.serve_waiters();
         }
     }
+
+    /// Runs a data command on the keys of this core, counts it, and applies and propagates its effects. `slot` is that of all its keys, if they share one.
+    #[inline]
+    pub fn run_data(
+        &mut self,
+        reply: &mut Reply,
+        command: CommandRef,
+        args: &Args<'_>,
+        slot: Option<Slot>,
+        context: ExecContext,
+    ) -> CommandResult {
+        self.run_data_then(reply, command, args, slot, context, |_| ())
+    }
 }

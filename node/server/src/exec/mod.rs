@@ -245,8 +245,8 @@ impl Core {
     fn queue(&mut self, client: &mut Client, demand: Demand, args: &Args<'_>, place: Place) -> CommandResult {
         let Demand { command, flags, .. } = demand;
         let admitted = match place {
-            Place::Here(_) => self.check_owner(demand, false),
-            _ if self.process_refuses_commands() => self.ask_owners(client, demand, args),
+            Place::Here(_) => admission::check_owner(self, demand, false),
+            _ if admission::process_refuses_commands(self) => self.ask_owners(client, demand, args),
             _ => Ok(()),
         };
         match admitted {
@@ -344,24 +344,6 @@ fn write_deferred_pushes(core: &mut Core, client: &mut Client) {
 }
 
 impl Core {
-    /// Whether this core can run a command on its own keys now. `is_migrating`: keys that it may use are being sent away.
-    #[inline(always)]
-    pub fn check_owner(&self, demand: Demand, is_migrating: bool) -> Result<(), Obstacle> {
-        admission::check_owner(self, demand, is_migrating)
-    }
-
-    /// Whether there is any command that the state of this core forbids.
-    pub fn refuses_commands(&self) -> bool {
-        admission::refuses_commands(self)
-    }
-
-    /// Whether that may be so for any core with slots. If not, a client's core admits a command for its siblings without
-    /// asking them.
-    #[inline]
-    pub fn process_refuses_commands(&self) -> bool {
-        admission::process_refuses_commands(self)
-    }
-
     /// The flags of a command that runs now: those of its table row, or those that a script declares.
     #[inline]
     pub fn flags_of(&self, command: CommandRef, args: &Args<'_>) -> Flags {

@@ -19,11 +19,14 @@ use crate::client::limits;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 use crate::{blocking, ingress, prefetch, replication};
+
+/// A client that waits for siblings is read until this many bytes of further requests are buffered.
+const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;
 
 /// Maximum number of requests parsed ahead.
 const READ_AHEAD: usize = prefetch::REQUESTS;
@@ -250,6 +253,17 @@ impl Core {
             blocking::unblock(self, session, false);
         }
         is_blocked && self.clients.get(index).is_some_and(|client| !client.is_blocked())
+    }
+
+    /// Whether the client has sent enough requests behind one that waits.
+    #[inline]
+    pub fn has_received_enough(&self, client: &Client) -> bool {
+        // These waits end even if the client reads no reply, so a pause in receiving cannot deadlock it.
+        let waits_for_siblings =
+            client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
+        waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
+            || client.is_moving()
+            || self.blocked.has_read_enough(&self.data, client)
     }
 }
 

@@ -201,13 +201,10 @@ fn collect_reports(
     if kind == ServerCommand::HotkeysStart {
         start_tracking(core, args, true)?;
     }
-    let report = core.collect_report(ReportRequest {
-        command: kind,
-        args,
-        db: client.db(),
-        client: Some(client),
-        of_process: true,
-    })?;
+    let report = CoreReport::collect(
+        core,
+        ReportRequest { command: kind, args, db: client.db(), client: Some(client), of_process: true },
+    )?;
     let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
     let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);

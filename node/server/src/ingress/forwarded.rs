@@ -10,7 +10,7 @@ use commands::{Args, CommandResult, Error, Origin};
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
-use crate::admin::report::ReportRequest;
+use crate::admin::report::{CoreReport, ReportRequest};
 use crate::blocking::{confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
 use crate::client::log_clients::set_log_client;
@@ -18,18 +18,19 @@ use crate::client::transaction::exec_abort_for;
 use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::eviction::make_room;
+use crate::exec::admission;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
 use crate::ingress::{answers, count_call, count_script_call};
 use crate::keyspace::{end_watches, watch_key};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
-use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::scripts::{Caller, Reach, with_internal_client};
-use crate::{prefetch, tracking};
+use crate::{prefetch, scripts, tracking};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the
 /// owner.
@@ -212,7 +213,11 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
         // It does not wait, because the core that received the command has checked its own pause.
         Kind::Part => {
-            match core.check_owner(Demand::request(header.command(), header.command().flags), false) {
+            match admission::check_owner(
+                core,
+                Demand::request(header.command(), header.command().flags),
+                false,
+            ) {
                 Err(Obstacle::Later) => Ok(None),
                 admitted => admitted.map(|()| None),
             }
@@ -244,7 +249,7 @@ fn admit_frame(
     // Reads wait too: the new owner may already take writes.
     let is_migrating = core.migration.holds_writes_in(header.slot)
         || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined;
-    core.check_owner(demand, is_migrating).map(|()| None)
+    admission::check_owner(core, demand, is_migrating).map(|()| None)
 }
 
 /// How a command is routed, and the commands that it calls if it is a script.
@@ -299,7 +304,7 @@ fn run_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         Kind::Report => report_to_sibling(core, header, args, reply),
         Kind::Exec => exec_frames(core, header, queue_len(args), queue, reply),
         Kind::Watch => watch_frame(core, header, args, reply),
-        Kind::Forget => core.forget_forwarded_session(header.session),
+        Kind::Forget => core.forget_session(header.session),
     }
     Ok(())
 }
@@ -344,7 +349,7 @@ fn run_frame(
             let was_suspended = core.scripting.is_suspended();
             let caller =
                 Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
-            let outcome = core.run_forwarded_script(caller, command, args, reply);
+            let outcome = scripts::run_script(core, caller, command, args, reply);
             if was_suspended || !core.scripting.is_suspended() {
                 count_script_call(core, command, args, start, outcome.is_err(), reply.len() - before);
             }
@@ -362,13 +367,10 @@ fn report_to_sibling(core: &mut Core, header: &Header, args: &Args<'_>, reply: &
     let command = header.command();
     let Run::Server(kind) = command.run else { return };
     let message = SizedMessage::try_new(|| {
-        let report = core.collect_report(ReportRequest {
-            command: kind,
-            args,
-            db: header.db,
-            client: None,
-            of_process: true,
-        })?;
+        let report = CoreReport::collect(
+            core,
+            ReportRequest { command: kind, args, db: header.db, client: None, of_process: true },
+        )?;
         Ok(Message::Report(header.session, header.reply_seq, Box::new(report)))
     });
     match message {

@@ -36,7 +36,7 @@ pub(super) fn begin_script(
     core.mesh.gates().reserve(Some(slot));
     let process = core.env.process();
     let may_be_stopped =
-        process.any_core_holds_writes() || process.is_shutdown_requested() || process.is_starting();
+        process.any_core_holds_writes() || core.shared.shutdown.is_requested() || process.is_starting();
     if keys != ScriptKeys::Unknown && !may_be_stopped {
         core.run_queued_pieces();
         core.scripting.set_reserved_slot(slot);

@@ -62,7 +62,7 @@ pub async fn free(core: &Rc<RefCell<Core>>) {
 pub(super) fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
     let Core { env, cluster, data, .. } = &*core;
     // A replica leaves deleting expired keys to its master.
-    if core.is_keyspace_frozen()
+    if is_keyspace_frozen(core)
         || !data.active_expire
         || !data.deletes_expired_keys()
         || !data.keys.any(Keyspace::may_expire)
@@ -110,7 +110,7 @@ fn expire_selected(core: &mut Core) -> ExpireSlice {
                     core.data.garbage.push(entry);
                 }
             }
-            Expired::Fields(key) if core.is_key_in_transit(&key) => step.expired -= 1,
+            Expired::Fields(key) if core.migration.holds_key(&key) => step.expired -= 1,
             Expired::Fields(key) => expire_fields(core, slot, &key, now_ms),
         }
     }
@@ -161,4 +161,11 @@ impl Data {
         }
         self.garbage.is_empty()
     }
+}
+
+/// Whether no key may change now, for example because data is being loaded or a script is suspended.
+fn is_keyspace_frozen(core: &Core) -> bool {
+    // A key that is deleted while MIGRATE sends it costs the replicas of the process a full synchronization.
+    let is_migrating = core.propagation.journal().is_on() && core.migration.holds_writes();
+    core.loading.is_loading() || core.scripting.is_busy() || is_migrating
 }

@@ -33,20 +33,6 @@ pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key
 pub use route::presence_of;
 pub use watch::{end_watches, watch_key};
 
-use crate::core::Core;
-use crate::process::session::SessionId;
-
-impl Core {
-    /// Passes the recorded changes on. `actor` is the client that made them, if any.
-    #[inline(always)]
-    pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
-        let effects = self.data.effects();
-        if !effects.touched.is_empty() || !effects.expired.is_empty() {
-            self.pass_on_key_events(actor);
-        }
-    }
-}
-
 /// A change of many keys at once, for which no events of single keys are recorded.
 pub enum BulkChange<'a> {
     /// Databases are flushed or swapped.

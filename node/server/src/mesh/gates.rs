@@ -5,7 +5,7 @@
 //! effect: all cores find any two requests in the same order.
 //!
 //! - **All or nothing.** A gate shows which slots its core has and what it [`Admits`]. That is a promise. Before a core does
-//!   anything that could break it, it calls [`Core::close_gate`].
+//!   anything that could break it, it calls `Core::close_gate`.
 //! - **Strictly serializable.** A core runs the pieces that were queued before a request was sent, ahead of that request:
 //!   all of them once it has received from its clients, and before a message those that its sender has seen.
 //! - A coordinator holds the gate of each core that it holds, and so comes after that core's pieces.
@@ -22,7 +22,6 @@ use replication::Ticket;
 use runtime::allocator;
 use smallvec::SmallVec;
 
-use crate::core::Core;
 use crate::process::session::SessionId;
 
 /// The pieces that a core accepts. Each level includes those before it.
@@ -349,25 +348,12 @@ impl Gates {
     pub fn release(&self, core: u16) {
         self.lock(core).is_held = false;
     }
-}
 
-impl Core {
-    /// Runs all pieces that are queued now.
+    /// Withdraws the promise, and makes no new one in this iteration. Returns what [`Gates::show`] does.
     #[inline]
-    pub fn run_queued_pieces(&mut self) {
-        if self.mesh.gates().has_pieces() {
-            self.run_pieces(self.mesh.gates().queued());
-        }
-    }
-
-    /// Keeps the promise of the gate, and makes no new one in this iteration. No command may be half done.
-    #[inline]
-    pub fn close_gate(&mut self) {
-        let gates = self.mesh.gates_mut();
-        gates.is_closed = true;
-        if gates.show(Promise::default(), Default::default) {
-            self.run_queued_pieces();
-        }
+    pub fn close(&mut self) -> bool {
+        self.is_closed = true;
+        self.show(Promise::default(), Default::default)
     }
 }
 

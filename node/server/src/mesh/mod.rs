@@ -6,7 +6,6 @@
 //!
 //! An iteration visits only the siblings that have sent something or get something, so it costs the same with any number.
 //!
-//! - `message`: what cores send one another. It names the payload types of higher subjects.
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues that give transactions and pipelines one order on all cores.
 //! - `pulse`: shows which cores may be stuck.
@@ -15,7 +14,6 @@
 
 pub mod frame;
 pub mod gates;
-pub mod message;
 mod pulse;
 pub mod sized_message;
 mod waker;
@@ -31,8 +29,8 @@ use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
 use runtime::ring::ClientRing;
 
+use crate::mesh::frame::Header;
 use crate::mesh::gates::{Gates, Pieces, Refusal};
-use crate::mesh::message::Message;
 use crate::mesh::pulse::{Pulse, Pulses};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
@@ -63,18 +61,36 @@ const NOTICES_MAX: usize = 1 << 20;
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
 const NEW_BUFFER: usize = 4096;
 
-/// A message, with the number of pieces that were queued for its receiver before it.
-type Stamped = (SizedMessage, u64);
+/// What the mesh must know about the messages that it carries. They are defined above all subjects that send them.
+pub trait Payload {
+    /// Commands to run, in the format of [`frame`].
+    fn requests(frames: Vec<u8>) -> Self;
 
-struct PeerQueue {
-    sender: Producer<Stamped>,
-    receiver: Consumer<Stamped>,
+    /// A command whose arguments are too large to be copied into a frame.
+    fn large_request(request: Box<(Header, Vec<Vec<u8>>)>) -> Self;
+
+    /// Replies, in the format of [`frame`].
+    fn replies(frames: Vec<u8>) -> Self;
+
+    /// Whether a client can cause any number of these without waiting for the receiver.
+    fn is_notice(&self) -> bool;
+
+    /// Whether it has slots with their keys.
+    fn is_handover(&self) -> bool;
+}
+
+/// A message, with the number of pieces that were queued for its receiver before it.
+type Stamped<M> = (SizedMessage<M>, u64);
+
+struct PeerQueue<M> {
+    sender: Producer<Stamped<M>>,
+    receiver: Consumer<Stamped<M>>,
     waker: Arc<CoreWaker>,
     /// Request frames of this event loop iteration.
     requests: Vec<u8>,
     replies: Vec<u8>,
     /// Messages not yet in the queue, oldest first.
-    backlog: VecDeque<SizedMessage>,
+    backlog: VecDeque<SizedMessage<M>>,
     /// Messages have entered the queue since the receiver was last woken.
     has_sent: bool,
 }
@@ -82,13 +98,13 @@ struct PeerQueue {
 /// The memory of some kinds of messages in backlogs, in bytes.
 #[derive(Default)]
 struct Unsent {
-    /// See [`Message::is_notice`].
+    /// See [`Payload::is_notice`].
     notices: usize,
     handovers: usize,
 }
 
 /// One core's ends of all queues.
-pub struct Mesh {
+pub struct Mesh<M> {
     /// The node IDs of all cores, by core number.
     node_ids: Vec<NodeId>,
     /// This core.
@@ -103,9 +119,9 @@ pub struct Mesh {
     /// See [`Mesh::pieces_seen`].
     pieces_seen: u64,
     /// By core number; `None` for the core itself.
-    peers: Vec<Option<PeerQueue>>,
+    peers: Vec<Option<PeerQueue<M>>>,
     /// Messages that [`Mesh::next_handover`] has passed over, with their senders.
-    passed_over: VecDeque<(u16, Message)>,
+    passed_over: VecDeque<(u16, M)>,
     /// Empty buffers for reuse.
     spare: Vec<Vec<u8>>,
     unsent: Unsent,
@@ -114,10 +130,10 @@ pub struct Mesh {
 }
 
 /// Creates the connected meshes of all cores, in the order of their numbers.
-pub fn connect_cores(cores: usize) -> Vec<Mesh> {
+pub fn connect_cores<M: Payload>(cores: usize) -> Vec<Mesh<M>> {
     let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();
-    let mut senders: Vec<Vec<Option<Producer<Stamped>>>> = Vec::new();
-    let mut receivers: Vec<Vec<Option<Consumer<Stamped>>>> =
+    let mut senders: Vec<Vec<Option<Producer<Stamped<M>>>>> = Vec::new();
+    let mut receivers: Vec<Vec<Option<Consumer<Stamped<M>>>>> =
         (0..cores).map(|_| (0..cores).map(|_| None).collect()).collect();
     for from in 0..cores {
         let mut row = Vec::new();
@@ -133,7 +149,7 @@ pub fn connect_cores(cores: usize) -> Vec<Mesh> {
         ends.map(|((sender, receiver), waker)| Some(PeerQueue::new(sender?, receiver?, waker.clone())))
             .collect()
     });
-    let peers: Vec<Vec<Option<PeerQueue>>> = peers.collect();
+    let peers: Vec<Vec<Option<PeerQueue<M>>>> = peers.collect();
 
     let pulses: Arc<[Pulse]> = (0..cores).map(|_| Pulse::default()).collect();
     let mesh =
@@ -141,8 +157,12 @@ pub fn connect_cores(cores: usize) -> Vec<Mesh> {
     peers.into_iter().zip(Gates::connect(cores)).enumerate().map(mesh).collect()
 }
 
-impl PeerQueue {
-    fn new(sender: Producer<Stamped>, receiver: Consumer<Stamped>, waker: Arc<CoreWaker>) -> PeerQueue {
+impl<M: Payload> PeerQueue<M> {
+    fn new(
+        sender: Producer<Stamped<M>>,
+        receiver: Consumer<Stamped<M>>,
+        waker: Arc<CoreWaker>,
+    ) -> PeerQueue<M> {
         let (requests, replies) = (Vec::new(), Vec::new());
         PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), has_sent: false }
     }
@@ -191,14 +211,14 @@ impl PeerQueue {
     }
 }
 
-impl Mesh {
+impl<M: Payload> Mesh<M> {
     fn new(
         core: usize,
         waker: Arc<CoreWaker>,
         gates: Gates,
         pulses: Arc<[Pulse]>,
-        peers: Vec<Option<PeerQueue>>,
-    ) -> Mesh {
+        peers: Vec<Option<PeerQueue<M>>>,
+    ) -> Mesh<M> {
         Mesh {
             node_ids: Vec::new(),
             own: bit_of(core),
@@ -218,13 +238,13 @@ impl Mesh {
 
     /// The queue of a sibling that gets something.
     #[inline]
-    fn address(&mut self, core: u16) -> Option<&mut PeerQueue> {
+    fn address(&mut self, core: u16) -> Option<&mut PeerQueue<M>> {
         self.addressed |= bit_of(usize::from(core));
         self.peers.get_mut(usize::from(core))?.as_mut()
     }
 
     #[inline]
-    fn any_of(&self, bits: CoreBits, is_so: impl Fn(&PeerQueue) -> bool) -> bool {
+    fn any_of(&self, bits: CoreBits, is_so: impl Fn(&PeerQueue<M>) -> bool) -> bool {
         cores_in(bits, self.cores()).any(|core| self.peers[core].as_ref().is_some_and(&is_so))
     }
 
@@ -270,7 +290,7 @@ impl Mesh {
     }
 
     /// The core numbers of all siblings.
-    pub fn siblings(&self) -> impl Iterator<Item = u16> + use<> {
+    pub fn siblings(&self) -> impl Iterator<Item = u16> + use<M> {
         let present: Vec<u16> =
             (0..self.peers.len()).filter(|i| self.peers[*i].is_some()).map(|i| i as u16).collect();
         present.into_iter()
@@ -295,18 +315,18 @@ impl Mesh {
     }
 
     /// Sends a message to every sibling.
-    pub fn send_to_all(&mut self, message: impl Fn() -> Message) {
+    pub fn send_to_all(&mut self, message: impl Fn() -> M) {
         self.siblings().for_each(|core| self.send(core, &message));
     }
 
     /// Sends a message to every sibling, after all commands written so far.
-    pub fn send_to_all_in_order(&mut self, message: impl Fn() -> Message) {
+    pub fn send_to_all_in_order(&mut self, message: impl Fn() -> M) {
         self.siblings().for_each(|core| self.send_in_order(core, &message));
     }
 
     /// Sends a message, usually given as `|| Message::...`; see [`sized_message`]. It may overtake commands written
     /// during this event loop iteration.
-    pub fn send(&mut self, core: u16, message: impl Into<SizedMessage>) {
+    pub fn send(&mut self, core: u16, message: impl Into<SizedMessage<M>>) {
         let message = message.into();
         let (of_notice, of_handover) = (message.notice_bytes(), message.handover_bytes());
         if let Some(peer) = self.address(core) {
@@ -317,7 +337,7 @@ impl Mesh {
     }
 
     /// Sends a message after all commands written so far.
-    pub fn send_in_order(&mut self, core: u16, message: impl Into<SizedMessage>) {
+    pub fn send_in_order(&mut self, core: u16, message: impl Into<SizedMessage<M>>) {
         if let Some(peer) = self.address(core).filter(|peer| !peer.requests.is_empty()) {
             let frames = std::mem::take(&mut peer.requests);
             peer.backlog.push_back(SizedMessage::requests(frames));
@@ -344,8 +364,25 @@ impl Mesh {
     }
 
     /// The next received message, with the sender's core number.
-    pub fn next(&mut self) -> Option<(u16, Message)> {
+    pub fn next(&mut self) -> Option<(u16, M)> {
         self.passed_over.pop_front().or_else(|| self.receive())
+    }
+
+    /// The next received slots, ahead of other messages: a cross-core transaction cannot wait for the event loops to bring
+    /// them.
+    pub fn next_handover(&mut self) -> Option<(u16, M)> {
+        loop {
+            match self.receive()? {
+                (core, message) if message.is_handover() => return Some((core, message)),
+                other => self.passed_over.push_back(other),
+            }
+        }
+    }
+
+    /// Whether slots are waiting for room in the queue to one of `cores`.
+    pub fn has_unsent_handover(&self, cores: &[u16]) -> bool {
+        let peers = cores.iter().filter_map(|core| self.peers[usize::from(*core)].as_ref());
+        peers.flat_map(|peer| &peer.backlog).any(|unsent| unsent.peek().is_handover())
     }
 
     /// Sends commands and messages now, so that they come before the jobs of a cross-core transaction. Their receivers
@@ -411,7 +448,7 @@ impl Mesh {
     }
 
     #[inline]
-    fn receive(&mut self) -> Option<(u16, Message)> {
+    fn receive(&mut self) -> Option<(u16, M)> {
         loop {
             if self.unread == 0 {
                 self.unread = self.waker.take_mail();
@@ -508,6 +545,7 @@ impl Mesh {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::message::Message;
 
     #[test]
     fn every_message_of_many_cores_arrives_in_its_order() {

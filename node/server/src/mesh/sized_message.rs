@@ -12,56 +12,56 @@
 use bytes::Bytes;
 use runtime::allocator;
 
+use crate::mesh::Payload;
 use crate::mesh::frame::Header;
-use crate::mesh::message::Message;
 
 /// A message and its size in bytes.
-pub struct SizedMessage {
-    message: Message,
+pub struct SizedMessage<M> {
+    message: M,
     bytes: isize,
 }
 
-impl<F: Fn() -> Message> From<F> for SizedMessage {
+impl<M, F: Fn() -> M> From<F> for SizedMessage<M> {
     /// Creates a message with `make` and measures it.
-    fn from(make: F) -> SizedMessage {
+    fn from(make: F) -> SizedMessage<M> {
         let (message, bytes) = allocator::measure_allocation(make);
         SizedMessage { message, bytes }
     }
 }
 
-impl SizedMessage {
+impl<M: Payload> SizedMessage<M> {
     /// Creates a message that may fail, and measures it.
     ///
     /// # Errors
     /// The error of `make`.
-    pub fn try_new<E>(make: impl Fn() -> Result<Message, E>) -> Result<SizedMessage, E> {
+    pub fn try_new<E>(make: impl Fn() -> Result<M, E>) -> Result<SizedMessage<M>, E> {
         let (message, bytes) = allocator::measure_allocation(make);
         Ok(SizedMessage { message: message?, bytes })
     }
 
     /// A message that holds `bytes` bytes.
-    pub fn with_size(message: Message, bytes: isize) -> SizedMessage {
+    pub fn with_size(message: M, bytes: isize) -> SizedMessage<M> {
         SizedMessage { message, bytes }
     }
 
     /// Request frames.
-    pub(super) fn requests(frames: Vec<u8>) -> SizedMessage {
+    pub(super) fn requests(frames: Vec<u8>) -> SizedMessage<M> {
         let bytes = allocator::bytes_of(&frames);
-        SizedMessage { message: Message::Requests(frames), bytes }
+        SizedMessage { message: M::requests(frames), bytes }
     }
 
     /// A large request. Arguments to which nothing else refers are moved, others copied.
-    pub fn large_request(header: Header, args: Vec<Bytes>) -> SizedMessage {
+    pub fn large_request(header: Header, args: Vec<Bytes>) -> SizedMessage<M> {
         let args: Vec<Vec<u8>> = args.into_iter().map(Vec::from).collect();
         let bytes = allocator::bytes_of(&args) + args.iter().map(allocator::bytes_of).sum::<isize>();
         let (request, boxed) = allocator::measure_allocation(|| Box::new((header, args)));
-        SizedMessage { message: Message::LargeRequest(request), bytes: bytes + boxed }
+        SizedMessage { message: M::large_request(request), bytes: bytes + boxed }
     }
 
     /// Reply frames.
-    pub fn replies(frames: Vec<u8>) -> SizedMessage {
+    pub fn replies(frames: Vec<u8>) -> SizedMessage<M> {
         let bytes = allocator::bytes_of(&frames);
-        SizedMessage { message: Message::Replies(frames), bytes }
+        SizedMessage { message: M::replies(frames), bytes }
     }
 
     /// The memory that it holds, in bytes.
@@ -71,21 +71,21 @@ impl SizedMessage {
 
     /// The same with its place in a backlog if it is a notice, and 0 for any other message.
     pub(super) fn notice_bytes(&self) -> usize {
-        if self.message.is_notice() { self.bytes.max(0) as usize + size_of::<SizedMessage>() } else { 0 }
+        if self.message.is_notice() { self.bytes.max(0) as usize + size_of::<SizedMessage<M>>() } else { 0 }
     }
 
     /// The memory of a handover, and 0 for any other message.
     pub(super) fn handover_bytes(&self) -> usize {
-        if matches!(self.message, Message::Handover(_)) { self.bytes.max(0) as usize } else { 0 }
+        if self.message.is_handover() { self.bytes.max(0) as usize } else { 0 }
     }
 
     /// The message, without taking over its memory.
-    pub(super) fn peek(&self) -> &Message {
+    pub(super) fn peek(&self) -> &M {
         &self.message
     }
 
     /// Takes the message out and adds its size to the count of this core, which will free it.
-    pub fn open(self) -> Message {
+    pub fn open(self) -> M {
         allocator::add_held_bytes(self.bytes);
         self.message
     }

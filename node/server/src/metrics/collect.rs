@@ -8,7 +8,7 @@ use std::time::Duration;
 use runtime::executor;
 
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::metrics::probes::health_of;
 use crate::metrics::questions::{Answer, PendingQuestion, Question};

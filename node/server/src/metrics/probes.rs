@@ -38,7 +38,7 @@ pub(super) fn health_of(core: &Core) -> Health {
     Health {
         is_loading: core.loading.is_loading(),
         is_busy: core.scripting.is_busy(),
-        is_stopping: core.env.process().is_shutdown_requested(),
+        is_stopping: core.shared.shutdown.is_requested(),
         is_cluster_down: !core.cluster.is_ok(),
         // A replica that has lost its master stays ready: it is about to take over.
         awaits_sync: awaits_sync(core),

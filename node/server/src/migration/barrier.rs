@@ -12,7 +12,7 @@ use base::{NodeId, Slot};
 use cluster::SlotSet;
 
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 
 /// Slot moves whose barrier has not returned yet.
 #[derive(Default)]

@@ -20,8 +20,9 @@ use store::{DbIndex, SlotTable};
 use crate::blocking::{self, Blocked};
 use crate::cluster_node::nodes_file::send_when_saved;
 use crate::core::Core;
+use crate::core::message::Message;
+use crate::defrag;
 use crate::keyspace::{self, Data};
-use crate::mesh::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
@@ -55,7 +56,7 @@ pub struct Handover {
 }
 
 impl Handover {
-    fn into_message(self: Box<Self>) -> SizedMessage {
+    fn into_message(self: Box<Self>) -> SizedMessage<Message> {
         let bytes = self.bytes;
         SizedMessage::with_size(Message::Handover(self), bytes)
     }
@@ -88,7 +89,7 @@ fn copy_slots(core: &mut Core, slots: SlotSet, target: NodeId) -> Result<(), Err
 
 /// Fails if no export may begin now.
 pub fn check_may_copy(core: &Core) -> Result<(), Error> {
-    if core.shutdown_forbids_moves() {
+    if core.shutdown.is_in_progress(&core.shared.shutdown) {
         return Err(SHUTTING_DOWN);
     }
     check_not_replaced(&core.cluster)
@@ -99,7 +100,7 @@ pub fn check_may_copy(core: &Core) -> Result<(), Error> {
 /// # Errors
 /// The slots cannot be moved now. Nothing has changed.
 pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> {
-    if core.shutdown_forbids_moves() {
+    if core.shutdown.is_in_progress(&core.shared.shutdown) {
         return Err(SHUTTING_DOWN);
     }
     if core.in_batch() {
@@ -188,7 +189,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
         probe::mark(Mark::BlockedClientMovesWithSlot);
         core.blocked.add(session, wait);
         blocking::confirm_wait(core, session);
-        core.offload_moved_restore(session);
+        blocking::offload_restore(core, session);
     }
     core.update_event_recording();
     let Core { env, mesh, cluster, .. } = core;
@@ -201,7 +202,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
         let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
         migration.log.begin(env, job, "success");
         send_when_saved(core, from, || Message::HandoverTaken(name));
-        core.fetch_memory(from, numbers);
+        defrag::fetch_memory(core, from, numbers);
     } else if cluster.check_handover(&numbers, sibling).is_ok() {
         migration.log.end(
             env,
@@ -225,7 +226,7 @@ fn accept_or_return(core: &mut Core, from: u16, mut handover: Box<Handover>) -> 
         core.data.close_handover();
         return Some(handover);
     }
-    if is_master && !is_recorded(&core.propagation, &mut core.cluster) && !core.loading.is_loading() {
+    if is_master && !is_recorded(&core.propagation, &core.cluster) && !core.loading.is_loading() {
         return Some(handover);
     }
     handover.returned = true;
@@ -248,7 +249,7 @@ fn put_tables(data: &mut Data, tables: Vec<(DbIndex, Slot, SlotTable)>) {
 /// Takes over the slots that have arrived, without handling the messages before them. Returns whether there were any.
 pub fn take_arrived_slots(core: &mut Core) -> bool {
     let mut has_taken = false;
-    while let Some((from, handover)) = core.mesh.next_handover() {
+    while let Some((from, Message::Handover(handover))) = core.mesh.next_handover() {
         probe::mark(Mark::SlotIsTakenEarly);
         take_handover(core, from, handover);
         has_taken = true;

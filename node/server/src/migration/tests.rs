@@ -7,8 +7,8 @@ use base::key_slot;
 use super::atomic::begin_export;
 use super::*;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::core::testing::TestFolder;
-use crate::mesh::message::Message;
 
 /// The slot of the hash tag `{b}`, which the first core serves.
 const SLOT: Slot = Slot::new(3300).unwrap();

@@ -1,8 +1,7 @@
 //! What the cores of the process share. Nothing here is on the path of a request that needs one core.
 //!
 //! [`Process`] holds the few values that all cores read: the configuration, the users, the listeners, and where each
-//! core runs. It also holds the shared parts of higher subjects, such as storage and the shutdown, but calls nothing
-//! above itself.
+//! core runs. What the higher subjects share is in `core::Shared`.
 //!
 //! - `env`: what every subject may read about its core.
 //! - `location`, `folders`: the ports, the CPU and the folder of each core.
@@ -37,7 +36,6 @@ pub mod users;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
@@ -51,23 +49,16 @@ use runtime::ring::Api;
 use runtime::storage::Storage;
 use runtime::{clock, executor};
 
-use crate::coordinator::Turns;
-use crate::eviction::shared::SharedMemory;
 use crate::process::client_moves::ClientMoves;
 use crate::process::listeners::Listeners;
 use crate::process::reload::Reload;
 use crate::process::users::SharedUsers;
-use crate::propagation::journal::Journals;
-use crate::pubsub::directory::Directory;
-use crate::replication::process::ProcessReplication;
-use crate::shutdown::Shutdown;
-use crate::storage::aof::progress::AofProgress;
-use crate::storage::rdb::commit::Commits;
-use crate::storage::rdb::gather::Offers;
-use crate::telemetry::commandlog::LogReason;
 
 /// The signal with which a core wakes up the main thread.
 pub const WAKE_MAIN_SIGNAL: libc::c_int = libc::SIGUSR2;
+
+/// The number of command logs: for slow commands, large requests and large replies.
+pub const COMMAND_LOGS: usize = 3;
 
 /// What all cores share.
 pub struct Process {
@@ -91,27 +82,15 @@ pub struct Process {
     /// The users and their permissions.
     users: SharedUsers,
     /// The next entry IDs of the command logs (slow and large commands), by log. IDs are unique in the process.
-    log_ids: [AtomicU64; LogReason::NAMED.len()],
+    log_ids: [AtomicU64; COMMAND_LOGS],
     /// The next entry ID of ACL LOG, also unique in the process.
     acl_log_ids: AtomicU64,
     /// Ports, folder and CPU of each core.
     cores: Vec<CoreLocation>,
-    /// The state of a requested shutdown.
-    shutdown: Shutdown,
     /// The threads that write and read snapshots.
     storage: Storage,
-    /// The save that all cores take part in.
-    commits: Commits,
-    /// What the cores tell one another while they load their files.
-    offers: Offers,
-    /// How far the append-only files of the cores have got.
-    aof_progress: Arc<AofProgress>,
     /// The state of a requested reload.
     reload: Reload,
-    /// The master and the replicas of the whole process.
-    replication: Arc<ProcessReplication>,
-    /// What the cores have written for these replicas, while it waits for a sibling.
-    journals: Journals,
     /// Which core may hold others, for a cross-core transaction.
     coordinator_lock: CoordinatorLock,
     /// The number of suspended scripts that have that lock.
@@ -122,11 +101,7 @@ pub struct Process {
     cores_refusing: AtomicUsize,
     /// The number of cores that have replicas.
     cores_with_replicas: AtomicUsize,
-    memory: SharedMemory,
-    /// The subscriptions of each core.
-    directories: Vec<Arc<Directory>>,
     client_moves: ClientMoves,
-    turns: Turns,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -146,27 +121,19 @@ impl Process {
         let executable = std::env::current_exe().map(|path| path.display().to_string()).unwrap_or_default();
         let (clock, stopping) = (SteadyClock::start(), AtomicBool::new(false));
         let users = SharedUsers::new(users);
-        let (loading, shutdown) = (AtomicUsize::new(cores.len()), Shutdown::new(cores.len()));
+        let loading = AtomicUsize::new(cores.len());
         let threads = CoreThreads::new(
             cores.iter().map(|core| core.event_fd.as_raw_fd()),
             cores.iter().all(|core| core.seat.is_some()),
         );
         Process {
             storage: Storage::default(),
-            commits: Commits::default(),
-            offers: Offers::default(),
-            aof_progress: Arc::new(AofProgress::new(cores.len())),
-            replication: Arc::new(ProcessReplication::new(&config, cores.len())),
-            journals: Journals::new(cores.len()),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             suspended_scripts: AtomicUsize::new(0),
             cores_holding_writes: AtomicUsize::new(0),
             cores_with_replicas: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
-            memory: SharedMemory::new(cores.len()),
-            directories: cores.iter().map(|_| Arc::default()).collect(),
             client_moves: ClientMoves::new(cores.len()),
-            turns: Turns::new(cores.len()),
             run_id,
             executable,
             config_file,
@@ -181,7 +148,6 @@ impl Process {
             acl_log_ids: AtomicU64::new(0),
             reload: Reload::new(cores.len()),
             cores,
-            shutdown,
             stopping,
             loading,
         }
@@ -262,47 +228,15 @@ impl Process {
         &self.cores
     }
 
-    /// The state of a requested shutdown.
-    #[inline]
-    pub fn shutdown(&self) -> &Shutdown {
-        &self.shutdown
-    }
-
     /// The threads that write and read snapshots.
     pub fn storage(&self) -> &Storage {
         &self.storage
-    }
-
-    /// The save that all cores take part in.
-    pub fn commits(&self) -> &Commits {
-        &self.commits
-    }
-
-    /// What the cores tell one another while they load their files.
-    pub fn offers(&self) -> &Offers {
-        &self.offers
-    }
-
-    /// How far the append-only files of the cores have got.
-    pub fn aof_progress(&self) -> &Arc<AofProgress> {
-        &self.aof_progress
     }
 
     /// The state of a requested reload.
     #[inline]
     pub fn reload(&self) -> &Reload {
         &self.reload
-    }
-
-    /// The master and the replicas of the whole process.
-    #[inline]
-    pub fn replication(&self) -> &Arc<ProcessReplication> {
-        &self.replication
-    }
-
-    /// What the cores have written for these replicas, while it waits for a sibling.
-    pub fn journals(&self) -> &Journals {
-        &self.journals
     }
 
     /// The lock that a core holds while it coordinates a cross-core transaction.
@@ -322,17 +256,6 @@ impl Process {
         self.cores.len()
     }
 
-    /// The cores on which a message to `channel` may have subscribers.
-    pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
-        let slot = base::key_slot(channel);
-        (0..self.core_count() as u16).filter(move |core| self.directory(*core).may_receive(slot))
-    }
-
-    /// The turns of the cores at the coordinator lock.
-    pub fn turns(&self) -> &Turns {
-        &self.turns
-    }
-
     /// The moves of connections between the cores.
     pub fn client_moves(&self) -> &ClientMoves {
         &self.client_moves
@@ -342,12 +265,6 @@ impl Process {
     #[inline]
     pub fn has_ingress(&self) -> bool {
         self.has_ingress
-    }
-
-    /// Whether a shutdown was requested and not cancelled.
-    #[inline]
-    pub fn is_shutdown_requested(&self) -> bool {
-        self.shutdown.is_requested()
     }
 
     /// Whether any core holds back writes or may do so soon.
@@ -415,9 +332,9 @@ impl Process {
         self.loading.load(Ordering::Relaxed) > 0
     }
 
-    /// The ID of the next entry in the command log for `why`.
-    pub fn next_log_id(&self, why: LogReason) -> u64 {
-        self.log_ids[why as usize].fetch_add(1, Ordering::Relaxed)
+    /// The ID of the next entry in the command log with this number.
+    pub fn next_log_id(&self, log: usize) -> u64 {
+        self.log_ids[log].fetch_add(1, Ordering::Relaxed)
     }
 
     /// The ID of the next entry in ACL LOG.
@@ -440,17 +357,6 @@ impl Process {
     /// Whether any core tracks keys.
     pub fn tracks_keys(&self) -> bool {
         self.cores.iter().any(|core| core.tracks_keys.load(Ordering::Relaxed))
-    }
-
-    /// What the cores have published of their memory.
-    #[inline]
-    pub fn memory(&self) -> &SharedMemory {
-        &self.memory
-    }
-
-    /// What `core` has published of its subscriptions.
-    pub fn directory(&self, core: u16) -> &Arc<Directory> {
-        &self.directories[usize::from(core)]
     }
 
     /// Wakes the main thread up, so that it sees a change in the shared state.

@@ -243,9 +243,8 @@ impl Journal {
     /// Has the replies of this iteration wait until its records are in the stream. Returns false if none has got there
     /// that was missing.
     #[inline]
-    pub fn hold_replies(&mut self, env: &Env, held: &mut HeldReplies) -> bool {
-        let (lag, before) =
-            (self.lag(env.process().journals(), env.index(), true), held.passed(Source::Stream));
+    pub fn hold_replies(&mut self, env: &Env, journals: &Journals, held: &mut HeldReplies) -> bool {
+        let (lag, before) = (self.lag(journals, env.index(), true), held.passed(Source::Stream));
         held.require(Source::Stream, lag.map_or(0, |(_, published)| published));
         match lag {
             Some((in_stream, _)) => held.pass(Source::Stream, in_stream),

@@ -191,7 +191,7 @@ impl Core {
     pub fn journal_lags(&mut self) -> bool {
         self.publish_journal();
         let Core { env, propagation, .. } = self;
-        propagation.journal.lag(env.process().journals(), env.index(), false).is_some()
+        propagation.journal.lag(&self.shared.journals, env.index(), false).is_some()
     }
 
     /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.

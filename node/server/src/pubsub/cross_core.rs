@@ -12,7 +12,7 @@ use cluster::{Cluster, Owner};
 
 use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::pubsub::Kind;
 use crate::pubsub::deliver::{end_shard_channels, publish_here};
 use crate::pubsub::interests::{Audience, Published};
@@ -51,7 +51,10 @@ pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message:
 pub fn publish_to_peers(core: &mut Core, kind: Kind, channel: &[u8], message: &[u8]) {
     publish_on_bus(&mut core.cluster, kind, channel, message);
     core.apply_cluster_effects();
-    core.publish_to_replicas(&[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message]);
+    core.propagate_to_process(
+        None,
+        &[if kind == Kind::Shard { b"SPUBLISH" } else { b"PUBLISH" }, channel, message],
+    );
 }
 
 /// Has the cluster state machine send a message to other nodes, with its next effects.
@@ -64,9 +67,7 @@ pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message:
     if core.mesh.cores() == 1 {
         return;
     }
-    for core_index in
-        core.env.process().subscribers(channel).filter(|core_index| *core_index != core.env.index())
-    {
+    for core_index in core.shared.subscribers(channel).filter(|core_index| *core_index != core.env.index()) {
         let Some(audience) = audience_at(core, core_index, kind) else { continue };
         core.mesh.send(core_index, || published(kind, channel, message, audience));
     }

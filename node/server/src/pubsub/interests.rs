@@ -3,7 +3,7 @@
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::pubsub::Kind;
 use crate::pubsub::monitor::Monitors;
 

@@ -9,7 +9,7 @@ use runtime::log::{notice, warning};
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
 use crate::replication::replicas::{Filter, NODE_CAPABILITY, Replica, ReplicaState};

@@ -24,7 +24,6 @@ use crate::client::transaction::Queued;
 use crate::cluster_node::route;
 use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
-use crate::prefetch;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
@@ -33,6 +32,7 @@ use crate::replication::moves::apply_move_note;
 use crate::replication::replicas::SYNCHRONOUS;
 use crate::replication::upstream::Link;
 use crate::storage::Aof;
+use crate::{prefetch, scripts};
 
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
@@ -125,7 +125,7 @@ pub fn finish_kept_stream(core: &mut Core) {
         warning!(
             "The link with the primary is closing. Killing the running script to apply the last writes."
         );
-        core.finish_killed_script();
+        scripts::end_killed_script(core);
         apply_kept_stream(core);
     }
 }
@@ -248,7 +248,7 @@ fn end_read(core: &mut Core, client: &mut Client, mut inbound: Inbound) {
         core.replication.inbound = inbound;
     }
     if ack_asked || client.closing() == Closing::AfterReply {
-        core.replication.send_ack(&core.env, &mut core.aof, client);
+        core.replication.send_ack(&core.env, &core.aof, client);
     }
 }
 

@@ -62,7 +62,7 @@ async fn run(core: Rc<RefCell<Core>>, id: u64) {
         && task.goes_on_after(&ended)
     {
         task.pause().await;
-        while matches!(ended, Ended::NoTurn) && core.borrow().env.process().memory().has_second_copy() {
+        while matches!(ended, Ended::NoTurn) && core.borrow().shared.memory.has_second_copy() {
             executor::sleep(INTERVAL).await;
         }
     }
@@ -90,10 +90,10 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
         SyncReply::Full { place, payload } => {
             core.borrow_mut().replication.drop_foreign_history(place.map(|(id, _)| id));
             // No key is evicted for the second keyspace. Instead, the cores of a process with `maxmemory` take turns.
-            let process = core.borrow().env.process().clone();
+            let shared = core.borrow().shared.clone();
             let has_keys = core.borrow().data.keys().any(|keys| !keys.is_empty());
             let needs_turn = has_keys && core.borrow().env.config().limits.maxmemory != 0;
-            let turn = needs_turn.then(|| process.memory().begin_second_copy());
+            let turn = needs_turn.then(|| shared.memory.begin_second_copy());
             // To wait with the link open could stall the sibling, if the master sends one snapshot to both.
             if let Some(None) = turn {
                 probe::mark(Mark::SyncWaitsForMemory);

@@ -11,7 +11,7 @@ use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::held_replies::Source;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_requested_full_sync;
 use crate::replication::replicas::ReplicaState;

@@ -5,6 +5,7 @@ use resp::parse_integer;
 
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::ingress::follow;
 use crate::replication::accept::{accept_replica, take_acknowledgement};
 use crate::replication::info::role_report;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
@@ -40,7 +41,7 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let is_no_one = call.args.is(1, "no") && call.args.is(2, "one");
     let address = if is_no_one { None } else { Some(address(call, 1)?) };
     let (is_failing_over, master) =
-        core.env.process().replication().with(|shared| (shared.failover().is_some(), shared.master()));
+        core.shared.replication.with(|shared| (shared.failover().is_some(), shared.master()));
     if is_failing_over {
         return Err(Error::new("ERR REPLICAOF not allowed while failing over."));
     }
@@ -48,7 +49,7 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         call.client.reply_mut().simple("OK Already connected to specified master");
         return Ok(());
     }
-    core.follow_standalone(address)?;
+    follow::set_master(core, address)?;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -60,7 +61,7 @@ pub fn failover(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(NO_FAILOVER);
     }
     let is_abort = call.args.len() == 2 && call.args.is(1, "abort");
-    core.fail_over(if is_abort { None } else { Some(failover_plan(call)?) })?;
+    follow::fail_over(core, if is_abort { None } else { Some(failover_plan(call)?) })?;
     call.client.reply_mut().ok();
     Ok(())
 }
@@ -92,8 +93,8 @@ pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     if args.is(3, "failover") && call.client.is_ingress() {
-        core.env.process().replication().with(|shared| shared.check_takeover(args[1]))?;
-        core.take_over()?;
+        core.shared.replication.with(|shared| shared.check_takeover(args[1]))?;
+        follow::take_over(core)?;
     }
     accept_replica(core, call.client, (args.len() > 1).then(|| (args[1], args[2])))?;
     // The backlog may be new, and must get every write from now on.

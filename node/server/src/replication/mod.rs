@@ -137,11 +137,11 @@ fn random_id() -> Id {
 
 impl Replication {
     /// The state of a master without replicas.
-    pub fn new(env: &Env) -> Replication {
+    pub fn new(env: &Env, process: Arc<ProcessReplication>) -> Replication {
         Replication {
             core: env.index(),
             stream: Stream::new(Scope::Core, env.now_ms()),
-            process: env.process().replication().clone(),
+            process,
             warned_of_databases: false,
             has_new_data: false,
             has_process_news: false,

@@ -8,7 +8,9 @@ use commands::{Error, Origin};
 use resp::{Reply, Segment};
 
 use crate::client::call::Call;
+use crate::cluster_node::handlers::finish_set_slot;
 use crate::core::Core;
+use crate::ingress;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
@@ -248,7 +250,7 @@ pub fn answer_waits(core: &mut Core) {
         core.replication.finished_waits(&core.env, &core.cluster, core.replication.synced_offset(&core.aof))
     {
         // A script or a transaction that has begun would be refused halfway.
-        if !core.is_in_request() || !core.replication.waits.sets_slot(session) {
+        if !is_in_request(core) || !core.replication.waits.sets_slot(session) {
             answer_wait(core, session);
         } else {
             probe::mark(Mark::ScriptDelaysSetSlot);
@@ -269,7 +271,7 @@ pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
     let answer = match &wait.kind {
         _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
-        WaitKind::SetSlot { words, .. } => core.finish_set_slot(words, session),
+        WaitKind::SetSlot { words, .. } => finish_set_slot(core, words, session),
         WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
     };
     end_wait(core, &wait, answer.map(|()| progress));
@@ -290,7 +292,12 @@ fn end_wait(core: &mut Core, wait: &Wait, answer: Result<WaitProgress, Error>) {
         (Ok(progress), kind) => progress.write(kind, &mut reply),
     }
     match wait.reply_seq {
-        Some(reply_seq) => core.answer_wait_part(wait.session, reply_seq, &reply),
+        Some(reply_seq) => ingress::answer(core, wait.session, reply_seq, &reply),
         None => core.clients.resume_waiter(wait.session, |output| output.append(&reply)),
     }
+}
+
+/// Whether a script or a cross-core transaction is between two of its commands.
+fn is_in_request(core: &Core) -> bool {
+    core.scripting.is_busy() || core.coordinator.in_transaction()
 }

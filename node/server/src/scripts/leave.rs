@@ -13,7 +13,7 @@ use runtime::log::warning;
 
 use crate::cluster_node::route::{self, KeySlots};
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::telemetry::Way;
 
 /// The most scripts that a core remembers to have left their slots.
@@ -75,7 +75,7 @@ fn wait_for_lock(core: &mut Core) -> CommandResult {
         (state.running.take(), state.frozen_us.take(), state.reserved_slot.take(), state.request_writes);
     let outcome = loop {
         let (outcome, process) = (core.begin_cross_core(true), core.env.process());
-        if outcome.is_ok() || process.is_stopping() || process.is_shutdown_requested() {
+        if outcome.is_ok() || process.is_stopping() || core.shared.shutdown.is_requested() {
             break outcome;
         }
         core.attend_to_coordinator(|_| false);

@@ -5,6 +5,7 @@
 use base::Slot;
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, Origin, table};
+use resp::Reply;
 use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
@@ -14,6 +15,8 @@ use crate::cluster_node::route;
 use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
+use crate::exec::admission;
+use crate::ingress::{admit_across_cores, check_script_write, run_data_across_cores, run_server_command};
 use crate::keyspace::presence_of;
 use crate::pubsub::monitor;
 use crate::scripts::leave::follow_command;
@@ -76,7 +79,7 @@ fn run_words(
     let mark = reply.mark();
     let outer = core.set_propagation_targets(targets);
     let outcome = match command.run {
-        Run::Data(_) => core.run_data_for_script(reply, command, &args, slot, context),
+        Run::Data(_) => run_data_for_script(core, reply, command, &args, slot, context),
         Run::Server(kind) => run_with_internal_client(core, reply, kind, command, &args, context),
         Run::Container => return Err(Obstacle::State(UNKNOWN)),
     };
@@ -113,9 +116,9 @@ fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result
     let (context, is_cross_core) =
         (ExecContext { db: running.db, ..running.caller.context }, running.is_cross_core);
     let admitted = if is_cross_core {
-        core.check_owners(demand, args, context)
+        check_owners(core, demand, args, context)
     } else {
-        core.check_owner(demand, false)
+        admission::check_owner(core, demand, false)
     };
     admitted.map_err(|obstacle| match obstacle {
         Obstacle::Route(error) => route_error(command, &error),
@@ -146,7 +149,7 @@ fn run_with_internal_client(
 ) -> CommandResult {
     let start = TscInstant::now();
     let outcome = with_internal_client(core, reply, context, |core, client| {
-        core.run_server_command_for_script(client, kind, command, args, context)?;
+        run_server_command(core, client, kind, command, args, context)?;
         if let Some(running) = core.scripting.running_mut() {
             running.db = client.db();
         }
@@ -222,4 +225,31 @@ fn check_slot(core: &mut Core, demand: Demand, args: &Args<'_>) -> Result<Option
         return Err(OTHER_SLOT);
     }
     Ok(Some(slot))
+}
+
+/// Runs a data command on the keys of this core, or in a cross-core transaction on those of any core.
+#[inline]
+fn run_data_for_script(
+    core: &mut Core,
+    reply: &mut Reply,
+    command: CommandRef,
+    args: &Args<'_>,
+    slot: Option<Slot>,
+    context: ExecContext,
+) -> CommandResult {
+    match core.coordinator.is_open() {
+        true => run_data_across_cores(core, reply, command, args, context),
+        false => core.run_data(reply, command, args, slot, context),
+    }
+}
+
+/// In a cross-core transaction: asks the owners of a command's keys whether it may run.
+fn check_owners(
+    core: &mut Core,
+    demand: Demand,
+    args: &Args<'_>,
+    context: ExecContext,
+) -> Result<(), Obstacle> {
+    admit_across_cores(core, demand, args, context)?;
+    check_script_write(core, demand, args).map_err(Obstacle::Route)
 }

@@ -99,7 +99,7 @@ pub fn run_script(
         core.close_gate();
     }
     let (code, keys) = find_code(core, command, args).map_err(|error| {
-        if error == NO_FUNCTION && core.may_lack_functions() { NO_FUNCTION_YET } else { error }
+        if error == NO_FUNCTION && may_lack_functions(core) { NO_FUNCTION_YET } else { error }
     })?;
     let is_alone = !core.in_batch();
     if is_alone {
@@ -173,7 +173,7 @@ fn check_flags(core: &Core, flags: Option<Flags>, is_read_only: bool, is_on_slot
         return Err(WRITES_IN_READ);
     }
     let allows_oom = flags.has(Flags::ALLOW_OOM) || flags.has(Flags::NO_WRITES);
-    if core.is_out_of_memory() && !allows_oom && !core.scripting.must_finish() {
+    if core.eviction.is_out_of_memory() && !allows_oom && !core.scripting.must_finish() {
         return Err(NO_MEMORY);
     }
     Ok(())
@@ -228,4 +228,11 @@ impl Scripting {
             Code::Function(function) => engine.start_function(function, keys, args, reply.proto),
         }
     }
+}
+
+/// Whether this core is a replica without a link, beside masters whose keys its clients of the ingress use.
+fn may_lack_functions(core: &Core) -> bool {
+    core.replication.is_replica()
+        && !core.replication.facts().link_up
+        && !core.cluster.is_process_of_replicas()
 }

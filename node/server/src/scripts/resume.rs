@@ -9,9 +9,12 @@ use smallvec::SmallVec;
 
 use crate::client::log_clients::set_log_client;
 use crate::core::Core;
+use crate::exec::multi::resume_transaction;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
-use crate::scripts::{Demotion, RunningScript, ScriptKind, SuspendedScript, count_script};
+use crate::scripts::{
+    Caller, Demotion, RemainingExec, RunningScript, ScriptKind, SuspendedScript, count_script,
+};
 
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
@@ -69,7 +72,7 @@ pub fn run_slice(core: &mut Core) {
             count_script(core, command, &Args::new(&words), started, failed);
             core.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
             set_log_client(core, caller.context.session, mark);
-            core.complete_request(caller, reply, rest, demotion);
+            complete_request(core, caller, reply, rest, demotion);
             if !core.scripting.is_suspended() {
                 core.scripting.demotion = Demotion::None;
             }
@@ -91,4 +94,21 @@ pub fn set_siblings_busy(core: &mut Core, script: Option<ScriptKind>) {
     let mut siblings = core.claimed_cores();
     siblings.retain(|core_index| *core_index != core.env.index());
     core.on_cores(&siblings, |core| core.scripting.set_suspended_at_sibling(script));
+}
+
+/// Runs the `rest` of the script's transaction, if there is one, and sends the reply to the client that waits.
+fn complete_request(
+    core: &mut Core,
+    caller: Caller,
+    reply: Reply,
+    rest: Option<RemainingExec>,
+    demotion: Demotion,
+) {
+    let whole = match rest {
+        Some(rest) => resume_transaction(core, caller, rest, &reply, demotion),
+        None => Some(reply),
+    };
+    if let Some(whole) = whole {
+        core.send_blocked_reply(caller.context, &whole, true);
+    }
 }

@@ -24,6 +24,7 @@ pub use upkeep::keep_up;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::mesh::sized_message::Parcel;
+use crate::migration;
 
 const NEEDS_ALL_SLOTS: Error = Error::new(
     "ERR search is not supported in a cluster of several shards on different servers: this server must have all slots",
@@ -62,7 +63,7 @@ fn answering_cores(core: &mut Core) -> Result<Cores, Error> {
     }
     // Settling wakes the threads of all cores, which costs more than a small search.
     if core.visit_cores(&cores, |core| core.data.may_get_slots_back()).contains(&true) {
-        core.settle_moving_slots(&cores);
+        migration::collect_moving_slots(core, &cores);
     }
     let answers =
         core.visit_cores(&cores, |core| (slots_answered(&core.cluster), core.cluster.has_keys_of_process()));

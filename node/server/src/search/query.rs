@@ -24,6 +24,7 @@ use crate::client::exec_context::ExecContext;
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::ingress;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
 use crate::search::upkeep::{Progress, complete};
@@ -125,7 +126,7 @@ impl RunningSearch {
                 executor::yield_now().await
             }
             let core = &mut *core.borrow_mut();
-            if !core.awaits_search(context) {
+            if !awaits_search(core, context) {
                 return self.end(core);
             }
             is_held_back = core.begin_cross_core(true).is_err();
@@ -151,7 +152,7 @@ impl RunningSearch {
                 Ok(false) => core.end_cross_core(true),
                 _ => {
                     self.end(core);
-                    return core.answer_search(context, &reply);
+                    return answer_search(core, context, &reply);
                 }
             }
         }
@@ -320,4 +321,18 @@ impl Asker<'_> {
         }
         results.work(request, busy().is_empty(), &mut timer(slice_ns)).map_err(refusal)
     }
+}
+
+/// Whether the client of a search is still there.
+fn awaits_search(core: &Core, context: ExecContext) -> bool {
+    core.clients.is_current(context.session) && !core.env.process().is_stopping()
+}
+
+/// Ends the open cross-core transaction, and sends the reply of a search that has paused.
+fn answer_search(core: &mut Core, context: ExecContext, reply: &Reply) {
+    let Some(mut client) = core.clients.take(context.session) else { return core.end_cross_core(true) };
+    let request = ingress::open_request(core, &mut client);
+    ingress::finish_cross_core(core, &mut client, request);
+    core.clients.put(client);
+    core.send_blocked_reply(context, reply, false);
 }

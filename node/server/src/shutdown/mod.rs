@@ -52,13 +52,13 @@ const FAILED: Error = Error::new("ERR Errors trying to SHUTDOWN. Check logs.");
 /// Takes the next step of a shutdown, or cancels it. Called in every event loop iteration.
 #[inline]
 pub fn advance(core: &mut Core) {
-    if core.shutdown.is_in_progress(&core.env) {
+    if core.shutdown.is_in_progress(&core.shared.shutdown) {
         take_step(core);
     }
 }
 
 fn take_step(core: &mut Core) {
-    let requested = core.env.process().shutdown().requested();
+    let requested = core.shared.shutdown.requested();
     if requested.is_some() {
         cancel_imports(core);
     }

@@ -3,6 +3,7 @@
 use runtime::log::{notice, warning};
 
 use crate::process::{Process, WAKE_MAIN_SIGNAL, fatal};
+use crate::shutdown::Shutdown;
 use crate::shutdown::state::{Outcome, ShutdownRequest};
 
 /// Blocks the signals that the main thread waits for. Threads started later inherit this, so only the main thread gets
@@ -32,12 +33,12 @@ fn own_signals() -> libc::sigset_t {
 }
 
 /// Waits until all cores are ready to shut down. Signals and [`Process::wake_main_thread`] wake it up.
-pub fn wait_for_shutdown(process: &Process) {
+pub fn wait_for_shutdown(process: &Process, shutdown: &Shutdown) {
     loop {
         match next_signal() {
             WAKE_MAIN_SIGNAL => {}
             libc::SIGUSR1 => process.reload().request(),
-            libc::SIGINT if process.shutdown().is_requested() => {
+            libc::SIGINT if shutdown.is_requested() => {
                 fatal("You insist... exiting now.");
             }
             signal => {
@@ -46,16 +47,16 @@ pub fn wait_for_shutdown(process: &Process) {
                     _ => ("SIGTERM", ShutdownRequest::Terminate),
                 };
                 notice!("Received {name} scheduling shutdown...");
-                process.shutdown().request(request);
+                shutdown.request(request);
                 process.wake_cores();
             }
         }
-        match process.shutdown().outcome() {
+        match shutdown.outcome() {
             Outcome::Pending => {}
             Outcome::Ready => return,
             Outcome::Failed => {
                 warning!("Errors trying to shut down the server. Check the logs for more information.");
-                process.shutdown().abort();
+                shutdown.abort();
                 process.wake_cores();
             }
         }

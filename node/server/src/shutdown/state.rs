@@ -170,8 +170,8 @@ pub struct CoreShutdown {
 ///
 /// # Errors
 /// There is none, or the process is stopping already.
-pub fn abort(process: &Process) -> Result<(), Error> {
-    if !process.shutdown().abort() {
+pub fn abort(process: &Process, shutdown: &Shutdown) -> Result<(), Error> {
+    if !shutdown.abort() {
         return Err(NOT_IN_PROGRESS);
     }
     notice!("Shutdown manually aborted.");
@@ -181,16 +181,16 @@ pub fn abort(process: &Process) -> Result<(), Error> {
 
 impl CoreShutdown {
     /// Requests a shutdown for the client of `session`. It gets a reply only if the shutdown does not happen.
-    pub fn request(&mut self, env: &Env, session: SessionId, flags: u32) {
-        let attempt = env.process().shutdown().request(ShutdownRequest::Command(flags));
+    pub fn request(&mut self, env: &Env, shutdown: &Shutdown, session: SessionId, flags: u32) {
+        let attempt = shutdown.request(ShutdownRequest::Command(flags));
         self.waiting.push((session, attempt));
         env.process().wake_cores();
     }
 
     /// Whether a shutdown was requested, or this core has yet to undo the steps or answer the clients of a cancelled one.
     #[inline]
-    pub fn is_in_progress(&self, env: &Env) -> bool {
-        env.process().is_shutdown_requested() || self.step != Step::None || !self.waiting.is_empty()
+    pub fn is_in_progress(&self, shutdown: &Shutdown) -> bool {
+        shutdown.is_requested() || self.step != Step::None || !self.waiting.is_empty()
     }
 
     /// The last step that this core has taken.

@@ -54,7 +54,7 @@ pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>)
         }
         Step::Paused(plan) => {
             // What other cores sent before they paused is processed in the next iteration.
-            if core.env.process().shutdown().all_paused(plan.attempt) {
+            if core.shared.shutdown.all_paused(plan.attempt) {
                 core.shutdown.enter(Step::AllPaused(plan));
                 core.scheduler.keep_awake();
             }
@@ -65,7 +65,7 @@ pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>)
             return (!waits_for_replicas(core, plan) && !waits_for_script).then_some(Action::Store(plan));
         }
         Step::Stored(plan) => {
-            return core.env.process().shutdown().all_stored(plan.attempt).then_some(Action::Save(plan));
+            return core.shared.shutdown.all_stored(plan.attempt).then_some(Action::Save(plan));
         }
         // What no pause holds back, such as slots that come too late, must not be lost either.
         Step::Ready { plan, has_snapshot } => {
@@ -132,7 +132,7 @@ pub fn ask_lagging_replicas(core: &mut Core, plan: Plan) {
 /// Tells the other cores that this one has paused its writes.
 pub fn report_paused(core: &mut Core, plan: Plan) {
     core.shutdown.enter(Step::Paused(plan));
-    core.env.process().shutdown().report_paused(plan.attempt);
+    core.shared.shutdown.report_paused(plan.attempt);
     core.env.process().wake_cores();
 }
 
@@ -155,7 +155,7 @@ pub fn may_exit(core: &Core, plan: Plan) -> bool {
 /// Tells the other cores that the final save need not wait for this one.
 pub fn report_stored(core: &mut Core, plan: Plan) {
     core.shutdown.enter(Step::Stored(plan));
-    core.env.process().shutdown().report_stored(plan.attempt);
+    core.shared.shutdown.report_stored(plan.attempt);
     core.env.process().wake_cores();
 }
 
@@ -168,7 +168,7 @@ pub fn report_ready(core: &mut Core, plan: Plan, is_stored: bool) {
         warning!("Exiting anyway, because FORCE was given.");
     }
     core.shutdown.enter(Step::Ready { plan, has_snapshot: is_stored && saves_at_end(core, plan) });
-    core.env.process().shutdown().report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));
+    core.shared.shutdown.report_ready(plan.attempt, is_stored || plan.has(flag::FORCE));
     core.env.process().wake_main_thread();
 }
 
@@ -179,11 +179,11 @@ mod tests {
     use crate::shutdown::{abort, advance};
 
     fn request(core: &Core, flags: u32) {
-        core.env.process().shutdown().request(ShutdownRequest::Command(flags));
+        core.shared.shutdown.request(ShutdownRequest::Command(flags));
     }
 
     fn next_action(core: &mut Core) -> Option<Action> {
-        let requested = core.env.process().shutdown().requested();
+        let requested = core.shared.shutdown.requested();
         advance_steps(core, requested)
     }
 
@@ -212,10 +212,10 @@ mod tests {
         assert_eq!(core.request(admin, "SHUTDOWN NOW"), "");
         pause(&mut core);
         assert_eq!(core.request(writer, "SET k v"), "");
-        abort(core.env.process()).unwrap();
+        abort(core.env.process(), &core.shared.shutdown).unwrap();
         advance(&mut core);
         assert_eq!(core.output(admin), "-ERR Errors trying to SHUTDOWN. Check logs.");
-        assert!(!core.shutdown.is_in_progress(&core.env));
+        assert!(!core.shutdown.is_in_progress(&core.shared.shutdown));
         let other = core.connect();
         assert_eq!(core.request(other, "SET other v"), "+OK");
     }
@@ -226,7 +226,7 @@ mod tests {
         for is_repeated in [false, true] {
             let (first, second) = (core.connect(), core.connect());
             core.request(first, "SHUTDOWN");
-            abort(core.env.process()).unwrap();
+            abort(core.env.process(), &core.shared.shutdown).unwrap();
             if is_repeated {
                 core.request(second, "SHUTDOWN");
             }

@@ -46,6 +46,6 @@ pub use self::aof::rewrite::{begin_due_aof_rewrite, replace_aofs, restart_aof, r
 pub use self::aof::{Aof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::reconcile_slots;
-pub use self::rdb::ownership::{is_in_process, store_imported_slots};
+pub use self::rdb::ownership::{is_in_process, store_imported_slots, sync_imported_keys};
 pub use self::rdb::save_state::Saves;
 pub use self::rdb::saves::{Scope, cancel_save, save_despite_running, save_if_due};

@@ -3,7 +3,9 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use replication::Id;
 use runtime::executor;
+use store::DbIndex;
 
 use crate::core::Core;
 use crate::process::fatal;
@@ -67,5 +69,15 @@ async fn load_rdb_file(core: &RefCell<Core>) {
     let core = &mut *core.borrow_mut();
     let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
     file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
-    core.restore_loaded_position(db, position);
+    restore_loaded_position(core, db, position);
+}
+
+/// Tells replication which database the stream had selected when the loaded RDB file was saved, and its ID and
+/// offset if the file has them.
+fn restore_loaded_position(core: &mut Core, db: DbIndex, position: Option<(Id, u64)>) {
+    core.replication.set_stream_db(db);
+    if let Some((id, offset)) = position {
+        core.replication.restore_position(id, offset, &core.cluster, core.env.now_ms());
+        core.update_recording();
+    }
 }

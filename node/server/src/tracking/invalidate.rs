@@ -15,8 +15,8 @@ use store::EntryRef;
 
 use crate::client::connection::Client;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::frame::InvalidationKind;
-use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::tracking::remote::{
     invalidate_all_remote, invalidate_remote, redirect_to_sibling, request_broadcasts,

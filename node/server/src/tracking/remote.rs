@@ -6,9 +6,9 @@
 use bytes::Bytes;
 
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::frame;
 use crate::mesh::frame::InvalidationKind;
-use crate::mesh::message::Message;
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
 use crate::tracking::invalidate::{invalidate_reader, push_redirected, send_invalidation};

@@ -111,7 +111,7 @@ pub fn verdicts(core: &Core) -> Verdicts {
 
 /// Whether this core, or the process, is a replica that does not have its master's data yet.
 pub fn awaits_sync(core: &Core) -> bool {
-    let source = core.env.process().replication().with(|shared| shared.master());
+    let source = core.shared.replication.with(|shared| shared.master());
     core.cluster.myself().is_replica() && !core.replication.has_been_in_sync()
         || source.is_some_and(|master| !master.has_been_up())
 }

@@ -62,7 +62,7 @@ impl Memory {
         let (backlog, replicas) = core.replication.memory_of_backlogs(&core.env);
         let share = match of_process || process.core_count() == 1 {
             true => Share { part: 1, whole: process.core_count() as u64 },
-            false => Share { part: used, whole: used + process.memory().used_by_siblings(env.index()) },
+            false => Share { part: used, whole: used + core.shared.memory.used_by_siblings(env.index()) },
         };
         Memory {
             used,
@@ -97,10 +97,10 @@ impl Memory {
         fields.first("total_system_memory_human", system_memory().map(Value::Size));
         core.scripting.add_memory(fields);
         eviction::info::add_limit(&core.env, fields);
-        add_waste(&core.env, fields);
+        add_waste(&core.env, &core.shared.memory, fields);
         fields.sum("mem_fragmentation_ratio", self.fragmentation());
         fields.sum("mem_fragmentation_bytes", self.fragmentation_bytes());
-        fields.sum("mem_not_counted_for_evict", core.memory_exempt_from_eviction());
+        fields.sum("mem_not_counted_for_evict", core.not_counted_for_eviction());
         fields.sum("mem_replication_backlog", self.backlog);
         fields.sum("mem_total_replication_buffers", self.backlog + self.replicas);
         fields.sum("mem_clients_slaves", self.replicas);

@@ -11,7 +11,7 @@ use crate::client::handlers::{connection, describe};
 use crate::client::options::ReplyMode;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::session::SessionId;
 use crate::replication::process::Shared;
 
@@ -84,9 +84,8 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // The master of the whole process is in no table of clients.
     let names_master =
         args.len() == 4 && args.is(2, "type") && (args.is(3, "master") || args.is(3, "primary"));
-    let kills_master = names_master
-        && call.client.is_ingress()
-        && core.env.process().replication().with(Shared::disconnect_master);
+    let kills_master =
+        names_master && call.client.is_ingress() && core.shared.replication.with(Shared::disconnect_master);
     let mut killed = others.len() as i64 + i64::from(kills_master);
     for index in others {
         if let Some(client) = core.clients.get_mut(index) {

@@ -23,7 +23,7 @@ use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::descriptors;
 use crate::process::env::Env;

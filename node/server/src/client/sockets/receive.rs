@@ -24,7 +24,7 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
         telemetry.count_read();
         clients.ensure_reply_buffer(&mut client);
         match client.endpoint.secure.take() {
-            None => core.run_received(&mut client, ring.bytes(completion)),
+            None => core.receive(&mut client, ring.bytes(completion)),
             Some(secure) => receive_encrypted(core, &mut client, secure, ring.bytes(completion)),
         }
         ring.release(completion);
@@ -60,7 +60,7 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
 
 /// Decrypts received bytes and runs the requests in them.
 pub(super) fn run_encrypted(core: &mut Core, client: &mut Client, mut secure: Box<TlsSession>, data: &[u8]) {
-    let fed = secure.feed(data, &mut |plain| core.run_received(client, plain));
+    let fed = secure.feed(data, &mut |plain| core.receive(client, plain));
     client.endpoint.secure = Some(secure);
     match fed {
         Ok(true) => {}

@@ -14,9 +14,10 @@ use crate::client::held_replies::{HeldReplies, Source};
 use crate::client::limits::{check_output, count_client};
 use crate::client::sockets::put_back;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::frame;
-use crate::mesh::message::Message;
 use crate::process::session::SessionId;
+use crate::replication;
 
 /// Maximum time that a reply waits for replies of siblings to the same pipeline, in nanoseconds.
 const DELAY_NS: u64 = 1_000_000;
@@ -51,7 +52,7 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
     }
     clients.count_sent_pushes(&mut client);
     if client.is_replica() {
-        core.sent_to_replica(client.index());
+        core.replication.replica_send_done(client.index(), core.env.now_ms());
     }
     // There may be more to do: replies written meanwhile, or closing the connection after the last byte.
     if client.is_replica() || client.has_to_send() || !client.is_open() {
@@ -116,7 +117,7 @@ impl Flusher {
         }
         check_output(core, index);
         if is_replica {
-            core.refill_replica(index);
+            replication::fill_replica(core, index);
         }
         let now_ms = core.env.now_ms();
         let Core { clients, held_replies, scheduler, .. } = core;

@@ -6,7 +6,7 @@ use commands::table::{self, CommandRef, Merge, ServerCommand};
 use commands::{Args, CommandResult};
 use resp::Reply;
 
-use crate::admin::report::ReportRequest;
+use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
@@ -20,12 +20,12 @@ use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::locate::is_read_only_replica;
 use crate::ingress::fan_out::{Plan, plan_of, reply_merge, run_server_part};
 use crate::mesh::sized_message::Parcel;
-use crate::pubsub;
 use crate::scripts::with_internal_client;
+use crate::{migration, pubsub};
 
 /// Runs a command on whole databases.
 pub(super) fn run_on_all_keys(core: &mut Core, request: Request<'_>, merge: Merge) -> Outcome {
-    core.settle_moving_slots(&core.all_cores());
+    migration::collect_moving_slots(core, &core.all_cores());
     let counts_keys = matches!(merge, Merge::Sum | Merge::Join);
     let merge = match merge {
         Merge::Random => ReplyMerge::RandomNonNull(core.random.next_u64()),
@@ -104,7 +104,10 @@ fn report_of_all_cores(
 ) -> CommandResult {
     let (db, words): (_, &[&[u8]]) = (client.db(), args);
     let collect = |core: &Core, client: Option<&Client>| {
-        core.collect_report(ReportRequest { command, args: &Args::new(words), db, client, of_process: true })
+        CoreReport::collect(
+            core,
+            ReportRequest { command, args: &Args::new(words), db, client, of_process: true },
+        )
     };
     let mut report = collect(core, Some(client))?;
     let parts = core.on_cores(&core.sibling_cores(), |core| Parcel::new(|| collect(core, None)));
@@ -126,13 +129,13 @@ fn run_parts(
     };
     let (own, mut cores) = (core.env.index(), core.claimed_cores());
     if kind == ServerCommand::Publish {
-        let subscribers = Cores::from_iter(core.env.process().subscribers(words[1]));
+        let subscribers = Cores::from_iter(core.shared.subscribers(words[1]));
         cores.retain(|core| *core == own || subscribers.contains(core));
     }
     let mut merged = None;
     let mut whole = PartialReply::new(merge, cores.len());
     if command.has_rule(table::SNAPSHOT) {
-        core.settle_moving_slots(&cores);
+        migration::collect_moving_slots(core, &cores);
     } else {
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);

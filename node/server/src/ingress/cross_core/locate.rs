@@ -17,9 +17,11 @@ use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlag
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
+use crate::exec::admission;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::fan_out::plan_of;
 use crate::mesh::sized_message::Parcel;
+use crate::migration;
 use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::storage::LOADING;
@@ -160,12 +162,12 @@ pub fn admit_across_cores(
     let may_roam = core.coordinator.has_all() || core.env.process().core_count() == 1;
     if may_roam
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
-        && (core.env.process().any_core_holds_writes() || core.env.process().is_shutdown_requested())
+        && (core.env.process().any_core_holds_writes() || core.shared.shutdown.is_requested())
     {
         ask_all_cores(core, question)?;
     }
     match &keys_of(command, args)[..] {
-        [] => core.check_owner(demand, false),
+        [] => admission::check_owner(core, demand, false),
         keys => locate(core, demand, keys, context).map(drop),
     }
 }
@@ -276,7 +278,7 @@ pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
     let answers = core.visit_cores(&cores, |core| {
         let index = core.env.index();
         let is_confirmed = holds_nothing_back(core)
-            && !core.refuses_commands()
+            && !admission::refuses_commands(core)
             && guesses.iter().all(|(slot, owner)| *owner != index || serves_settled(&core.cluster, *slot));
         let is_as_expected = index == own
             || expected.iter().any(|(other, slots)| *other == index && *slots == core.cluster.myself().slots);
@@ -326,7 +328,7 @@ fn next_hop(
     key: &[u8],
     asking: bool,
 ) -> Result<Option<(u16, bool)>, Obstacle> {
-    core.adopt_arrived_slots();
+    migration::take_arrived_slots(core);
     core.mesh.send_early();
     let next = route_key(core, question, key, asking)?;
     if next.is_none() {
@@ -338,7 +340,7 @@ fn next_hop(
 
 /// Checks a command on this core. If it has to wait, its coordinator is told when to try again.
 fn obstacle(core: &mut Core, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
-    let admitted = core.check_owner(question.demand, is_migrating);
+    let admitted = admission::check_owner(core, question.demand, is_migrating);
     if let Err(Obstacle::Later) = admitted {
         probe::mark(Mark::TransactionIsPostponed);
         core.coordinator.postpone(question.coordinator);

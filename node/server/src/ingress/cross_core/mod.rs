@@ -165,7 +165,7 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     };
     if is_message(command) {
         let owner = owner_of(args[1]).filter(|_| !command.keys.is_empty());
-        return env.process().subscribers(args[1]).chain(owner).chain([env.index()]).collect();
+        return core.shared.subscribers(args[1]).chain(owner).chain([env.index()]).collect();
     }
     let names_its_keys = match command.run {
         _ if command.is_script() => {

@@ -10,6 +10,7 @@ use crate::client::assembly::read_page;
 use crate::core::Core;
 use crate::ingress::cross_core::all_cores::run_on_each_core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_at};
+use crate::migration;
 
 /// How far a cursor has got: twice its slot, and one more if it is inside that slot.
 fn progress(cursor: u64) -> usize {
@@ -19,7 +20,7 @@ fn progress(cursor: u64) -> usize {
 
 /// Runs SCAN. All cores are held.
 pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
-    core.settle_moving_slots(&core.all_cores());
+    migration::collect_moving_slots(core, &core.all_cores());
     let (cores, mut pages) = run_on_each_core(core, request);
     let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(&page.resp)?.0)).collect();
     let Some(mut cursors) = cursors else { return pages.swap_remove(0) };

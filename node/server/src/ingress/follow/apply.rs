@@ -20,7 +20,8 @@ use crate::ingress::import::{check_reply, describe_failure, imported_context, ru
 use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
-use crate::prefetch::REQUESTS;
+use crate::prefetch;
+use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::replication::{Ended, is_not_understood};
 
 /// A command that ran on the master has failed here.
@@ -33,7 +34,7 @@ fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {
 }
 
 fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
-    let (own, is_monitored) = (core.env.index(), core.is_monitored());
+    let (own, is_monitored) = (core.env.index(), core.monitors.are_fed());
     let owner = move |slot| match () {
         // MONITOR shows the commands in the order of the stream.
         () if is_monitored => None,
@@ -124,7 +125,8 @@ fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<E
         for (piece, range) in round {
             for next in piece.indexes(own, range).chunks(REQUESTS) {
                 let commands = || next.iter().map(|index| piece.command(*index, stream));
-                core.prefetch_commands(
+                prefetch_commands(
+                    core,
                     commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1))),
                 );
                 for (command, db, words) in commands() {
@@ -147,4 +149,14 @@ fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> 
     let (command, mut db, words) = piece.command(index, stream);
     let words = Words::from_iter(words);
     run_imported(core, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
+}
+
+/// Loads the memory of the keys of these commands into the CPU cache.
+#[inline]
+fn prefetch_commands<'a>(core: &Core, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
+    let mut batch = PrefetchBatch::default();
+    keys.for_each(|(slot, key)| {
+        prefetch::prefetch_slot_of(&core.cluster, &core.data, &mut batch, PrefetchKey::of_key(slot, key))
+    });
+    prefetch::prefetch_entries(&core.data, &batch);
 }

@@ -9,6 +9,7 @@ use commands::{CommandResult, Error};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
+use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::ingress::follow::{has_split_slot, is_any_core_busy, shared, switch_master, with_cores};
 use crate::process::random_u64;
@@ -40,7 +41,7 @@ pub fn fail_over(core: &mut Core, plan: Option<FailoverPlan>) -> CommandResult {
 
 /// Writes are paused in every state but the last.
 fn set_state(core: &mut Core, state: Option<Failover>) {
-    core.on_cores(&core.all_cores(), |core| core.pause_for_replica(state.is_some()));
+    core.on_cores(&core.all_cores(), |core| pause_for_replica(core, state.is_some()));
     core.replication.change_process(|shared| shared.set_failover(state));
 }
 
@@ -98,4 +99,21 @@ pub(super) async fn end_failover(core: &RefCell<Core>, has_succeeded: bool) {
         Some(())
     })
     .await
+}
+
+/// Begins or ends the pause of writes for FAILOVER.
+fn pause_for_replica(core: &mut Core, is_paused: bool) {
+    if is_paused {
+        core.pause.start(
+            PauseReason::ProcessFailover,
+            i64::MAX as u64,
+            PauseScope::Writes,
+            core.env.now_ms(),
+        );
+    } else {
+        core.pause.stop(PauseReason::ProcessFailover);
+        core.resume_paused();
+    }
+    core.update_expired_keys_mode();
+    core.publish_obstacles();
 }

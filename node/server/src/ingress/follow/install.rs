@@ -12,7 +12,8 @@ use crate::ingress::import::takes_writes;
 use crate::mesh::sized_message::Parcel;
 use crate::replication::Ended;
 use crate::replication::process::is_whole;
-use crate::storage::StagedLoad;
+use crate::storage::{StagedLoad, StagedPart};
+use crate::{migration, storage};
 
 pub(super) fn not_whole() -> Ended {
     Ended::Broken("the cores of this process are not the masters of all slots".to_owned())
@@ -21,7 +22,7 @@ pub(super) fn not_whole() -> Ended {
 /// Within a cross-core transaction: installs a complete snapshot. Returns `None` if a core takes no writes now.
 pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
     let cores = core.all_cores();
-    core.settle_moving_slots(&cores);
+    migration::collect_moving_slots(core, &cores);
     if core.on_cores(&cores, |core| takes_writes(core)).contains(&false) {
         return None;
     }
@@ -36,16 +37,16 @@ pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result
     if !is_whole(&core.cluster) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
         return Some(Err(not_whole()));
     }
-    let outcome = core.replace_aofs(|core| {
+    let outcome = storage::replace_aofs(core, |core| {
         // If the functions cannot be loaded, that shows here, before any keys are replaced.
         let own = usize::from(core.env.index());
-        core.install_part(staged.split_off(&slots[own]))?;
+        install_part(core, staged.split_off(&slots[own]))?;
         let part = |(core, slots)| Mutex::new((core != own).then(|| staged.split_off(slots)));
         let parts = Vec::from_iter(slots.iter().enumerate().map(part));
         let outcomes = core.on_cores(&core.sibling_cores(), |core| {
             let part =
                 parts[usize::from(core.env.index())].lock().unwrap_or_else(PoisonError::into_inner).take();
-            let outcome = part.map_or(Ok(()), |part| core.install_part(part));
+            let outcome = part.map_or(Ok(()), |part| install_part(core, part));
             Parcel::new(|| outcome.clone())
         });
         Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect::<Result<(), String>>()
@@ -56,4 +57,18 @@ pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result
             Err(Ended::Broken(format!("the old append-only files cannot be put aside: {}", reason(&e))))
         }
     })
+}
+
+/// Replaces the keys and the functions of this core.
+fn install_part(core: &mut Core, part: StagedPart) -> Result<(), String> {
+    let counts = part.install(core)?;
+    // That it has no keys must be saved too.
+    core.data.add_dirty(counts.loaded + 1);
+    core.replication.restart_history(&mut core.clients);
+    // All keys of a slot are on its owner now.
+    if core.cluster.has_open_slots() {
+        core.cluster.load_open_slots("", core.env.bus_now())?;
+        core.cluster_changed();
+    }
+    Ok(())
 }

@@ -40,7 +40,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     if !is_whole(&core.borrow().cluster) {
         return Err(not_whole());
     }
-    let (tls, cores) = (core.borrow().tls_to_master(), core.borrow().env.process().core_count());
+    let (tls, cores) = (core.borrow().tls.to_master(), core.borrow().env.process().core_count());
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
     let greeting = greeting(&core.borrow());
     let (position, answer) = (greeting.resume, connection.shake_hands(greeting).await?);
@@ -151,7 +151,7 @@ impl Acks {
         if self.synced == Some(offset) || core.begin_cross_core(true).is_err() {
             return;
         }
-        let positions = core.on_cores(&core.all_cores(), |core| core.aof_positions());
+        let positions = core.on_cores(&core.all_cores(), |core| aof_positions(core));
         core.end_cross_core(false);
         let Some((written, synced)) = positions.into_iter().collect::<Option<(Vec<u64>, Vec<u64>)>>() else {
             return (self.synced, self.awaited) = (None, None);
@@ -164,4 +164,10 @@ impl Acks {
             self.awaited.get_or_insert((offset, written));
         }
     }
+}
+
+/// The position of this core's writes, and up to which its AOF is synced; `None` while the AOF is not on.
+fn aof_positions(core: &Core) -> Option<(u64, u64)> {
+    let offset = core.replication.offset();
+    Some((offset, core.aof.synced_offset(offset)?))
 }

@@ -19,6 +19,7 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 
 use ::commands::{CommandResult, Error};
+use config::Config;
 pub use failover::fail_over;
 use runtime::executor;
 use runtime::log::notice;
@@ -26,6 +27,11 @@ use runtime::log::notice;
 use crate::core::Core;
 use crate::ingress::import::RETRY;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
+use crate::{blocking, replication};
+
+const ROLE_CHANGED: Error = Error::new(
+    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
+);
 
 const NOT_WHOLE: Error = Error::new(
     "ERR REPLICAOF needs a process whose cores are masters and serve all slots. To promote cores that are replicas in a \
@@ -60,7 +66,7 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
 }
 
 fn shared<R>(core: &Core, work: impl FnOnce(&mut Shared) -> R) -> R {
-    core.env.process().replication().with(work)
+    core.shared.replication.with(work)
 }
 
 fn is_any_core_busy(core: &mut Core) -> bool {
@@ -90,7 +96,7 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
     let (source, now_ms) = (address.map(Source::new), core.env.now_ms());
     let id = source.as_ref().map(|source| source.id);
     core.replication.change_process(|shared| shared.set_source(source, now_ms));
-    core.on_cores(&core.all_cores(), |core| core.adopt_role(version, config.clone()));
+    core.on_cores(&core.all_cores(), |core| adopt_role(core, version, config.clone()));
     id.into_iter().for_each(|id| core.spawn(move |core| link::run(core, id)));
 }
 
@@ -122,4 +128,15 @@ async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core) -> 
         }
         executor::sleep(RETRY).await;
     }
+}
+
+/// Takes the configuration in which `replicaof` has changed. A core that gets a new master ends its clients' waits.
+fn adopt_role(core: &mut Core, version: u64, config: Config) {
+    if !config.replication.replicaof.is_empty() {
+        blocking::end_all_waits(core, &ROLE_CHANGED);
+        let waiting: Vec<_> = core.replication.waits().iter().map(|wait| wait.session).collect();
+        waiting.into_iter().for_each(|session| _ = replication::refuse_wait(core, session, ROLE_CHANGED));
+    }
+    core.adopt_config(version, config);
+    core.publish_obstacles();
 }

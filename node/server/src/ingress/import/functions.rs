@@ -8,6 +8,7 @@ use runtime::log::{notice, warning};
 use crate::core::Core;
 use crate::ingress::import::RETRY;
 use crate::mesh::sized_message::Parcel;
+use crate::replication;
 use crate::scripts::RestorePolicy;
 
 /// Whether this core, which has loaded its files, must wait for [`share_functions`]. The start that added it is not
@@ -65,7 +66,7 @@ pub async fn share_functions(core: &RefCell<Core>) {
                 adopt_indexes(core, &indexes);
             }
             core.loading.end();
-            core.connect_after_loading();
+            replication::reconnect(core);
         }
     });
     core.end_cross_core(false);

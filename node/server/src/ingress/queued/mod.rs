@@ -24,7 +24,6 @@ pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
 use runtime::clock::TscInstant;
 
-use crate::blocking::{self, Blocked};
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::reply_queue::ReplyEntry;
@@ -54,11 +53,6 @@ impl Core {
         self.clients.release_ready(client);
         self.clients.begin_command(client);
         !self.ingress.outbox().has_backlog(client.session())
-    }
-
-    /// See [`blocking::begin_search`].
-    pub fn begin_search(&mut self, wait: Blocked, owners: Vec<u16>) {
-        blocking::begin_search(self, wait, owners);
     }
 }
 
@@ -161,7 +155,7 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     core.env.update_clock();
     let (count, now_ms, proto) = (all.pieces.len(), core.env.now_ms(), client.proto());
     all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
-    all.has_stream = core.env.process().replication().has_backlog();
+    all.has_stream = core.shared.replication.has_backlog();
     // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
     let is_logged = count > 1 && (all.has_stream || core.env.config().persistence.appendonly);
     let pulses = core.mesh.pulses();
@@ -171,13 +165,12 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     {
         return Err(Refusal::Closed);
     }
-    let process = core.env.process();
     let mut assembly =
         || match () {
             // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
             () if channels
                 .iter()
-                .any(|(name, cores)| process.subscribers(name).any(|core| !cores.contains(&core))) =>
+                .any(|(name, cores)| core.shared.subscribers(name).any(|core| !cores.contains(&core))) =>
             {
                 None
             }

@@ -115,7 +115,7 @@ impl Plan {
             true => owner_of(&core.cluster, header.session.core, key_slot(args[1]))?,
             false => self.all.slots.first().map_or(header.session.core, |used| used.core),
         };
-        let cores = distinct(core.env.process().subscribers(args[1]).chain([publisher]));
+        let cores = distinct(core.shared.subscribers(args[1]).chain([publisher]));
         for core_index in &cores {
             let needs = if *core_index == publisher { Admits::Reads } else { Admits::Messages };
             self.write(*core_index, &Header { counts: *core_index == publisher, ..*header }, args, needs);

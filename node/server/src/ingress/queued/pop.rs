@@ -4,11 +4,13 @@ use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
 
+use crate::blocking;
 use crate::blocking::{Blocked, first_existing};
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::command::Demand;
 use crate::core::Core;
+use crate::exec::admission;
 use crate::ingress::cross_core::{copies, keys_of};
 use crate::ingress::forward::owner_of;
 use crate::mesh::frame::Words;
@@ -25,11 +27,11 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         keys.iter().map(|key| owner_of(&core.cluster, own, key_slot(key))).collect();
     let Some(owners) = owners.filter(|owners| (1..=KEYS_MAX).contains(&owners.len())) else { return false };
     let here = owners.iter().take_while(|core| **core == own).count();
-    if core.process_refuses_commands()
-        || core.refuses_commands()
+    if admission::process_refuses_commands(core)
+        || admission::refuses_commands(core)
         || core.env.config().ringmaster.synchronous_replication
         || core.env.process().any_core_holds_writes()
-        || core.check_owner(Demand::request(command, command.flags), false).is_err()
+        || admission::check_owner(core, Demand::request(command, command.flags), false).is_err()
         || here == 0 && core.data.keys().total_in_slot(key_slot(keys[0])) > 0
     {
         return false;
@@ -59,7 +61,8 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
     block.keys = copies(&keys[..here]);
     // The siblings cannot look at the client to find its user.
     let context = ExecContext { user: Some(client.user().id()), ..context };
-    core.begin_search(
+    blocking::begin_search(
+        core,
         Blocked::new(command, copies(args.iter()), Slot::ZERO, block, client.proto(), context),
         owners,
     );

@@ -12,6 +12,7 @@ use crate::client::log_clients::set_log_client;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::eviction::make_room;
+use crate::exec::admission;
 use crate::ingress::cross_core::{serves_settled, slot_of};
 use crate::ingress::forwarded::{context_of, run_commands};
 use crate::ingress::queued::{is_message, is_sharded, scan};
@@ -27,7 +28,7 @@ fn can_run(core: &Core) -> Admits {
     if core.pause.until_ms(core.env.now_ms()).is_some() {
         Admits::Messages
     // A lease can end at any moment, so synchronous replication allows no promise to a transaction.
-    } else if core.env.config().ringmaster.synchronous_replication || core.is_loading() {
+    } else if core.env.config().ringmaster.synchronous_replication || core.loading.is_loading() {
         Admits::Commands
     } else {
         Admits::Writes
@@ -47,10 +48,11 @@ fn admits(core: &Core) -> Admits {
     {
         return Admits::Messages;
     }
-    let allows = |command| core.check_owner(Demand::request(command, table::READONLY), false).is_ok();
+    let allows =
+        |command| admission::check_owner(core, Demand::request(command, table::READONLY), false).is_ok();
     can_run(core).min(match () {
         () if core.cluster.myself().is_replica() => Admits::Commands,
-        () if !core.refuses_commands() => Admits::Writes,
+        () if !admission::refuses_commands(core) => Admits::Writes,
         () if table::find(b"get").is_some_and(allows) => Admits::Reads,
         () => Admits::Commands,
     })
@@ -90,6 +92,22 @@ impl Core {
         admits(self) == Admits::Writes
             && serves_settled(&self.cluster, slot)
             && !self.migration.may_hold_writes()
+    }
+
+    /// Runs all pieces that are queued now.
+    #[inline]
+    pub fn run_queued_pieces(&mut self) {
+        if self.mesh.gates().has_pieces() {
+            self.run_pieces(self.mesh.gates().queued());
+        }
+    }
+
+    /// Keeps the promise of the gate, and makes no new one in this iteration. No command may be half done.
+    #[inline]
+    pub fn close_gate(&mut self) {
+        if self.mesh.gates_mut().close() {
+            self.run_queued_pieces();
+        }
     }
 }
 
@@ -174,7 +192,7 @@ fn deliver(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply)
         if kind == Kind::Shard {
             pubsub::publish_on_bus(&mut core.cluster, kind, args[1], args[2]);
         }
-        core.publish_to_replicas(&[name.as_bytes(), args[1], args[2]]);
+        core.propagate_to_process(None, &[name.as_bytes(), args[1], args[2]]);
         count_call(core, command, args, start, false);
     }
 }

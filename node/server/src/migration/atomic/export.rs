@@ -102,7 +102,7 @@ fn enter_export_phase(core: &mut Core, name: NodeId, state: &'static str) -> Res
     if !slots.iter().all(|slot| core.cluster.serves(slot)) {
         return Err(MigrationError::Failed("Slots are no longer owned by myself".into()));
     }
-    if let Some(why) = role_forbids_migration(&mut core.cluster) {
+    if let Some(why) = role_forbids_migration(&core.cluster) {
         return Err(MigrationError::Failed(why.into()));
     }
     core.migration.log.set_state(&core.env, name, state);
@@ -114,7 +114,7 @@ pub(super) fn tell_replicas_of_export(core: &mut Core, note: MoveNote, slots: &S
     if let MoveNote::Granted(_) = note {
         core.cluster.note_announced_grant(slots);
     }
-    core.replication.send_move_note(&mut core.cluster, note, slots)
+    core.replication.send_move_note(&core.cluster, note, slots)
 }
 
 /// Calls `work` with what the export has to send, and with the keys. Fails if the export must stop.

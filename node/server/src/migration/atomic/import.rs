@@ -28,7 +28,7 @@ use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::scripts::spawn_between_scripts;
-use crate::storage::store_imported_slots;
+use crate::storage::{store_imported_slots, sync_imported_keys};
 
 const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the source node");
 
@@ -102,11 +102,9 @@ fn register_import(core: &mut Core, sender: SessionId, name: NodeId, source: Nod
 pub(super) fn ask_replicas(core: &mut Core, sender: SessionId) -> Option<u64> {
     let import = core.migration.imports.of(sender).filter(|_| core.cluster.has_replicas())?;
     Some(match import.progress.is_complete() {
-        true => core.replication.send_move_note(
-            &mut core.cluster,
-            MoveNote::Offered(import.source),
-            &import.slots,
-        ),
+        true => {
+            core.replication.send_move_note(&core.cluster, MoveNote::Offered(import.source), &import.slots)
+        }
         false => core.replication.ask_for_offset(),
     })
 }
@@ -154,7 +152,7 @@ pub fn advance_import(core: &mut Core, client: &mut Client, word: &str) {
 /// Claims the slots, which the source has granted while its writes are paused.
 fn claim_import(core: &mut Core, client: &mut Client) {
     fail_hopeless_imports(core);
-    if !core.aof.sync_imported_keys() {
+    if !sync_imported_keys(core) {
         return fail_import(core, client, NOT_LOGGED);
     }
     let Core { data, migration, .. } = core;
@@ -208,10 +206,10 @@ pub fn run_import(
         // As on a replica, only the source decides that a key has expired: it may have extended its life.
         (KeySlots::In(slot), Run::Data(_)) if import.slots.contains(slot) => {
             keyspace::with_expired_keys(core, ExpiredKeys::Keep, |core| {
-                core.call_for_import(client, command, args, Some(slot))
+                core.call(client, command, args, Some(slot))
             })
         }
-        (_, Run::Server(ServerCommand::Select)) => core.call_for_import(client, command, args, None),
+        (_, Run::Server(ServerCommand::Select)) => core.call(client, command, args, None),
         // Clients cannot see these slots yet, so transactions need not be atomic.
         (KeySlots::None, Run::Server(ServerCommand::Multi | ServerCommand::Exec | ServerCommand::Ping)) => {
             Ok(())

@@ -45,7 +45,7 @@ fn begin_saving_import(core: &mut Core, sender: SessionId, response: &'static st
     let import =
         core.migration.imports.of(sender).filter(|import| core.mesh.core_of(import.source).is_none());
     let Some(import) = import.filter(|_| has_only_snapshots) else { return false };
-    let holding = Holding::whole(core.env.process().commits().next_stamp(), import.slots.clone());
+    let holding = Holding::whole(core.shared.commits.next_stamp(), import.slots.clone());
     let id = storage::begin_snapshot(
         core,
         SnapshotOptions {
@@ -76,7 +76,7 @@ fn begin_securing_import(core: &mut Core, sender: SessionId, response: &'static 
     let is_needed = core.aof.is_recording() && core.env.process().core_count() > 1;
     if is_needed {
         core.spawn(move |core| async move {
-            let progress = core.borrow().env.process().aof_progress().clone();
+            let progress = core.borrow().shared.aof_progress.clone();
             // The source gives up if this takes too long.
             let is_awaited =
                 |core: &Core| core.migration.imports.of(sender).is_some() && progress.error().is_none();

@@ -16,7 +16,7 @@ use config::SlotBalance;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
 use crate::migration::handover::move_slots;
@@ -29,7 +29,7 @@ const COOLDOWN_FAILED: u32 = 60;
 
 /// Measures the load, and moves slots if necessary. Called once a second.
 pub fn balance_slots(core: &mut Core) {
-    let may_move = !core.shutdown_forbids_moves();
+    let may_move = !core.shutdown.is_in_progress(&core.shared.shutdown);
     let Some(Move { to, slots, reason, .. }) = next_move(core, may_move) else { return };
     probe::mark(Mark::BalanceMovesSlots);
     core.close_gate();

@@ -14,7 +14,7 @@ use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::pubsub::interests::update_interests;
 use crate::pubsub::monitor::{line, sender};
 

@@ -22,8 +22,8 @@ use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Filter;
-use crate::storage;
 use crate::storage::{pause_after_key, slots_where};
+use crate::{migration, storage};
 
 /// The number of chunks that a core writes ahead.
 const CHUNKS_AHEAD: usize = 16;
@@ -166,4 +166,20 @@ async fn write_part(core: Rc<RefCell<Core>>, id: SnapshotId, queues: Arc<Queues>
         pause_after_key(&core, id).await;
     }
     storage::end_snapshot(&mut core.borrow_mut(), id);
+}
+
+impl Core {
+    /// Within a cross-core transaction: holds all cores, and brings the slots that are on their way to their new owners.
+    /// Returns false if a key may still be on two cores, or a core is loading or in the middle of a script.
+    pub fn settle_all_keys(&mut self) -> bool {
+        let cores = self.all_cores();
+        migration::collect_moving_slots(self, &cores);
+        let is_unsettled = |core: &mut Core| {
+            core.migration.holds_writes()
+                || core.cluster.has_granted_to_sibling()
+                || core.loading.is_loading()
+                || core.scripting.is_busy()
+        };
+        !self.on_cores(&cores, is_unsettled).contains(&true) && !crate::ingress::has_copies(self)
+    }
 }

@@ -248,7 +248,7 @@ fn review_in_sync_set(core: &mut Core, state: &mut Synchronous, now: u64) -> boo
 
 fn take_acknowledgements(core: &mut Core, state: &mut Synchronous, now: u64) {
     state.is_alone = core.cluster.awaited_replicas().is_some_and(BTreeSet::is_empty);
-    let least = state.least_acked(&mut core.cluster, core.replication.replicas());
+    let least = state.least_acked(&core.cluster, core.replication.replicas());
     if let Some(offset) = least.filter(|_| now >= core.replication.silent_until_ms)
         && let Some(mark) = state.rounds.confirm(offset)
     {

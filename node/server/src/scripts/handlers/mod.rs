@@ -10,6 +10,7 @@ use commands::CommandResult;
 use commands::table::ServerCommand;
 
 use crate::client::call::Call;
+use crate::client::handlers::describe;
 use crate::cluster_node::route::RouteFlags;
 use crate::core::Core;
 use crate::pubsub::monitor;
@@ -27,7 +28,7 @@ pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     monitor::notify_monitors_of_script(core, call.client, call.command, call.args, core.env.index());
     let outcome = run_script(core, caller, call.command, call.args, call.client.reply_mut());
     if core.access.log_mut().lacks_client() {
-        let line = core.describe_client(call.client);
+        let line = describe::describe(core, call.client);
         core.access.log_mut().set_client(&line);
     }
     outcome?;

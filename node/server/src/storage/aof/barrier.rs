@@ -17,7 +17,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Returns whether it is.
 pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> bool) -> bool {
     let process = core.borrow().env.process().clone();
-    let progress = process.aof_progress();
+    let shared = core.borrow().shared.clone();
+    let progress = &shared.aof_progress;
     if process.core_count() == 1 {
         return true;
     }

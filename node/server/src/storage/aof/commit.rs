@@ -19,7 +19,7 @@ use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::held_replies::Source;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::aof::Aof;
@@ -108,7 +108,7 @@ fn publish_progress(core: &mut Core) {
 /// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
 pub fn close_aof(core: &mut Core) {
     publish_progress(core);
-    let progress = core.env.process().aof_progress();
+    let progress = &core.shared.aof_progress;
     // Until the first command, a sibling may still be starting, and lack the run that evidence would confirm.
     if core.aof.links.is_some() && core.aof.is_recording() && progress.has_commands() {
         progress.begin_round(0, false);
@@ -148,9 +148,9 @@ fn wanted_by_round(core: &Core, policy: AppendFsync) -> u64 {
     let Some(links) = &core.aof.links else { return core.aof.hurried };
     let now_ms = || process.clock().uptime_ms();
     // A round does nothing for what waits for the share of a sibling.
-    let is_hurried =
-        core.aof.hurried.min(links.settled()) > core.aof.durable && process.aof_progress().error().is_none();
-    if is_hurried && process.aof_progress().begin_round(now_ms(), true)
+    let is_hurried = core.aof.hurried.min(links.settled()) > core.aof.durable
+        && core.shared.aof_progress.error().is_none();
+    if is_hurried && core.shared.aof_progress.begin_round(now_ms(), true)
         || syncs && links.begin_due_round(now_ms)
     {
         process.wake_cores();

@@ -34,6 +34,7 @@ mod tail;
 pub(super) mod writer;
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
@@ -50,6 +51,7 @@ use crate::process::env::Env;
 use crate::propagation::batch::{DatabaseSpan, select};
 use crate::storage::aof::files::Folder;
 use crate::storage::aof::links::Links;
+use crate::storage::aof::progress::AofProgress;
 use crate::storage::aof::rewrite_state::Rewrites;
 use crate::storage::aof::writer::{WriteOutcome, Writer};
 
@@ -114,13 +116,13 @@ pub struct Aof {
 
 impl Aof {
     /// The AOF of the core of `env`, not opened yet.
-    pub fn new(env: &Env) -> Aof {
+    pub fn new(env: &Env, progress: &Arc<AofProgress>) -> Aof {
         let names = &env.config().persistence;
         Aof {
             state: State::Off,
             folder: Folder::new(&env.folder(), &names.appenddirname, &names.appendfilename),
             position: 0,
-            links: Links::new(env.process().aof_progress(), env.index()),
+            links: Links::new(progress, env.index()),
             shares_errors: env.process().has_ingress(),
             durable: 0,
             hurried: 0,

@@ -147,12 +147,13 @@ pub fn restart_aof(core: &mut Core) {
 /// The old files cannot be put aside. The keys were not replaced then.
 pub fn replace_aofs<R>(core: &mut Core, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
     let (cores, process) = (core.all_cores(), core.env.process().clone());
+    let shared = core.shared.clone();
     if !core.env.config().persistence.appendonly {
         return Ok(replace(core));
     }
     core.on_cores(&cores, |core| stop_aof(core));
     let homes = Vec::from_iter(process.cores().iter().map(|location| folder(core.env.config(), location)));
-    let progress = process.aof_progress();
+    let progress = &shared.aof_progress;
     let is_safe =
         if cores.len() > 1 { progress.replacement.begin(core.env.config(), &homes) } else { Ok(()) };
     let outcome = is_safe.map(|()| replace(core));

@@ -52,7 +52,8 @@ impl Offers {
 /// Waits until all cores have come to this step of their start.
 pub(in crate::storage) async fn wait_for_siblings(core: &RefCell<Core>) {
     let process = core.borrow().env.process().clone();
-    let steps = &process.offers().steps;
+    let shared = core.borrow().shared.clone();
+    let steps = &shared.offers.steps;
     let all = (steps.fetch_add(1, Ordering::SeqCst) + 1).next_multiple_of(process.core_count());
     while steps.load(Ordering::SeqCst) < all {
         executor::sleep(POLL_INTERVAL).await;
@@ -111,7 +112,7 @@ fn add_keys(core: &mut Core, staged: StagedLoad, file: &Dump, outdated: &SlotSet
     let keys = staged.add_to(&mut core.data, replaces);
     notice!("Loaded {keys} keys of this core's slots from {}", file.path.display());
     core.data.add_dirty(keys + 1);
-    core.forget_loaded_position();
+    core.replication.change_id();
     keys
 }
 
@@ -140,12 +141,12 @@ pub fn reconcile_slots(core: &mut Core) {
 /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
 /// when their keys are left out here.
 fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
-    let (process, path) = (core.env.process().clone(), rdb_file(&core.env));
+    let (shared, path) = (core.shared.clone(), rdb_file(&core.env));
     let stamped = Dump::at(&path);
     let (mut files, is_from_aof) = (Dump::kept_beside(&path), !core.saves.is_loaded);
     files.extend(stamped.clone());
-    files.iter().for_each(|dump| process.commits().note_stamp(dump.holding.stamp));
-    process.offers().files().extend(files.into_iter().map(|file| (file, is_from_aof)));
+    files.iter().for_each(|dump| shared.commits.note_stamp(dump.holding.stamp));
+    shared.offers.files().extend(files.into_iter().map(|file| (file, is_from_aof)));
     if let Some(Dump { holding, .. }) = stamped.filter(|_| !is_from_aof) {
         return (holding.clone(), holding.all_slots());
     }
@@ -155,10 +156,10 @@ fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
         own = Holding::whole(FROM_AOF, Slot::all().collect());
     }
     let mut offered: SlotSet =
-        foreign_slots(core).iter().filter(|slot| is_in_process(&mut core.cluster, *slot)).collect();
+        foreign_slots(core).iter().filter(|slot| is_in_process(&core.cluster, *slot)).collect();
     match keep_aside(core, &offered, "of other cores, which take those of their empty slots") {
         Some(path) => {
-            process.offers().files().push((Dump { path, holding: Holding::whole(0, offered.clone()) }, false))
+            shared.offers.files().push((Dump { path, holding: Holding::whole(0, offered.clone()) }, false))
         }
         None => offered = SlotSet::default(),
     }
@@ -171,7 +172,7 @@ fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
 /// same save, because the start that created the AOFs was interrupted.
 fn files_for(core: &Core, own: &Holding) -> Vec<Dump> {
     let is_on_save = core.saves.is_loaded && (own.stamp > 0 || own.slots.is_empty());
-    let files = core.env.process().offers().files();
+    let files = core.shared.offers.files();
     files.iter().filter(|(_, is_unused)| is_on_save || !is_unused).map(|(file, _)| file.clone()).collect()
 }
 
@@ -195,7 +196,7 @@ fn keep_aside(core: &mut Core, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
         let options =
             SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
         let id = begin_snapshot(core, options);
-        let temporary = temporary_path(&core.env, &mut core.cluster, "temp", id.number(), "rdb");
+        let temporary = temporary_path(&core.env, &core.cluster, "temp", id.number(), "rdb");
         write_and_rename(core, id, &temporary, &kept)
     };
     let outcome = match &written {

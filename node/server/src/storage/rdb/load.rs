@@ -75,7 +75,7 @@ impl FileLoad {
         core.loading.begin(core.env.now_ms(), size);
         // A replica keeps expired keys until its master deletes them.
         // A replica waits for its master's deletions. So do the replicas of the process after DEBUG RELOAD.
-        let keeps = core.cluster.myself().is_replica() || core.env.process().replication().is_used();
+        let keeps = core.cluster.myself().is_replica() || core.shared.replication.is_used();
         let staged = StagedLoad::begin(
             &core.env,
             &core.data,

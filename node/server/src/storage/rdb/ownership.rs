@@ -12,7 +12,6 @@ use cluster::{Cluster, Owner, SlotSet};
 
 use crate::core::Core;
 use crate::keyspace::Data;
-use crate::storage::Aof;
 use crate::storage::aof::State;
 
 /// What a core has of each slot, as far as it knows.
@@ -106,20 +105,18 @@ pub fn is_in_process(cluster: &Cluster, slot: Slot) -> bool {
     }
 }
 
-impl Aof {
-    /// Syncs the AOF, because the source of an import deletes its keys after the claim. Returns whether it has them all.
-    pub fn sync_imported_keys(&mut self) -> bool {
-        self.finish();
-        !self.has_error()
-    }
-}
-
 /// Call this before claiming slots whose keys were copied here. Those `from_sibling` are in the last save of the process.
 pub fn store_imported_slots(core: &mut Core, from_sibling: bool) {
     core.data.add_dirty(1);
     if !from_sibling && core.aof.state() != State::On && !core.env.config().persistence.save.is_empty() {
         core.saves.schedule();
     }
+}
+
+/// Syncs the AOF, because the source of an import deletes its keys after the claim. Returns whether it has them all.
+pub fn sync_imported_keys(core: &mut Core) -> bool {
+    core.aof.finish();
+    !core.aof.has_error()
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ pub(super) fn current_file(core: &Core) -> Option<(Holding, PathBuf)> {
 /// Ends this core's part of a background save, if the save has ended. Returns whether it was cancelled although this
 /// core had asked for it.
 pub(super) fn end_if_over(core: &mut Core) -> bool {
-    let Some(outcome) = core.saves.commit().and_then(|id| core.env.process().commits().outcome(id)) else {
+    let Some(outcome) = core.saves.commit().and_then(|id| core.shared.commits.outcome(id)) else {
         return false;
     };
     let Some(running) = core.saves.finish() else { return false };

@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use cluster::Cluster;
+use cluster::{Cluster, SlotSet};
 use commands::Error;
 use futures_lite::future;
 use runtime::executor;
@@ -23,9 +23,10 @@ use runtime::log::notice;
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::mesh::sized_message::Parcel;
+use crate::migration;
 use crate::process::env::Env;
 use crate::process::folders;
-use crate::storage::rdb::commit::{Part, Plan, SaveOutcome};
+use crate::storage::rdb::commit::{Commits, Part, Plan, SaveOutcome};
 use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
 use crate::storage::rdb::ownership::{Claim, claim_of, resolve_claims};
@@ -93,15 +94,14 @@ pub fn begin_requested_save(core: &mut Core, scope: Scope) -> Result<(), Error> 
 
 /// Begins a background save if this core has reached a save point, or has scheduled one.
 pub fn save_if_due(core: &mut Core) {
-    let is_running = |env: &Env| env.process().commits().is_running();
-    if core.stores_for_shutdown() || is_running(&core.env) || !is_save_due(core) {
+    if core.shutdown.is_storing() || core.shared.commits.is_running() || !is_save_due(core) {
         return;
     }
     // If that is not possible now, the save is still due the next time.
     let _ = with_all_cores(core, |core| {
         check_may_begin(core, Scope::Changed)?;
-        let is_ending = core.on_cores(&core.all_cores(), |core| core.stores_for_shutdown()).contains(&true);
-        if !is_ending && !is_running(&core.env) {
+        let is_ending = core.on_cores(&core.all_cores(), |core| core.shutdown.is_storing()).contains(&true);
+        if !is_ending && !core.shared.commits.is_running() {
             let is_requested = !core.saves.is_scheduled();
             begin_background_save(core, Scope::Core, is_requested);
         }
@@ -120,7 +120,7 @@ pub fn cancel_save(core: &mut Core, scope: Scope) -> Result<&'static str, Error>
         })?,
         _ => core.saves.unschedule(),
     };
-    match core.env.process().commits().cancel() {
+    match core.shared.commits.cancel() {
         true => Ok("Background saving cancelled"),
         false if was_scheduled => Ok("Scheduled background saving cancelled"),
         false => Err(NOTHING_TO_CANCEL),
@@ -152,7 +152,7 @@ fn check_may_begin(core: &mut Core, scope: Scope) -> Result<(), Error> {
         end_if_over(core);
         let is_saving = core.saves.is_requested() && is_in_scope(scope, coordinator, core.env.index());
         // A suspended script is half a transaction. One that began after a shutdown has paused writes only reads.
-        let busy = || core.busy_script_error().filter(|_| !core.stores_for_shutdown());
+        let busy = || core.busy_script_error().filter(|_| !core.shutdown.is_storing());
         Parcel::new(|| busy().or(is_saving.then_some(IN_PROGRESS)))
     });
     let errors: Vec<_> = errors.into_iter().map(Parcel::open).collect();
@@ -161,26 +161,26 @@ fn check_may_begin(core: &mut Core, scope: Scope) -> Result<(), Error> {
 
 /// Ends the save in progress, and decides what the next one writes. Returns it with the report of each core.
 fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
-    let (cores, coordinator, process) = (core.all_cores(), core.env.index(), core.env.process().clone());
-    process.commits().cancel_and_wait();
-    core.settle_slots_for_save(&cores);
+    let (cores, coordinator, shared) = (core.all_cores(), core.env.index(), core.shared.clone());
+    shared.commits.cancel_and_wait();
+    migration::collect_moving_slots(core, &cores);
     let reports = core.on_cores(&cores, |core| {
         let is_requested = end_if_over(core);
         let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
         let current = if is_forced { None } else { current_file(core) };
-        let claim = claim_of(&core.cluster, core.slots_copied_in(), |slot| core.is_slot_copied_out(slot));
+        let claim = claim_of(&core.cluster, slots_copied_in(core), |slot| core.migration.is_exporting(slot));
         Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
     });
     let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
     let mut claims: Vec<Claim> = reports.iter().map(|report| report.claim.clone()).collect();
     resolve_claims(&mut claims);
     reports.iter_mut().zip(claims).for_each(|(report, claim)| report.claim = claim);
-    (plan_files(&core.env, &core.cluster, &reports), reports)
+    (plan_files(&core.env, &core.shared.commits, &core.cluster, &reports), reports)
 }
 
 /// The paths come from one configuration, although the siblings may not have heard of its last change.
-fn plan_files(env: &Env, cluster: &Cluster, reports: &[Report]) -> Plan {
-    let (config, commits) = (env.config(), env.process().commits());
+fn plan_files(env: &Env, commits: &Commits, cluster: &Cluster, reports: &[Report]) -> Plan {
+    let config = env.config();
     let id = commits.next_stamp();
     let part = |(Report { claim, current, .. }, location): (&Report, _)| {
         let folder = folders::folder(config, location);
@@ -224,7 +224,7 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
         return None;
     };
     core.saves.unschedule();
-    let mut aux = core.saved_replication_fields();
+    let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
     let slots = Some(slots_where(|slot| !claim.arriving.contains(slot) && !claim.taken.contains(slot)));
     let functions = saved_functions(&core.scripting);
@@ -235,11 +235,11 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
 }
 
 fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
-    let ((plan, reports), cores, process) = (plan(core, scope), core.all_cores(), core.env.process().clone());
+    let ((plan, reports), cores, shared) = (plan(core, scope), core.all_cores(), core.shared.clone());
     if plan.parts.iter().all(|part| part.temporary.is_none()) {
         return Ok(());
     }
-    let commits = process.commits();
+    let commits = &shared.commits;
     commits.begin(&plan);
     let were_scheduled = core.on_cores(&cores, |core| {
         let was_scheduled = core.saves.is_scheduled();
@@ -274,7 +274,7 @@ fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
 /// Begins a background save. If it `is_requested`, the cores in `scope` refuse another until it has ended.
 fn begin_background_save(core: &mut Core, scope: Scope, is_requested: bool) {
     let ((plan, reports), coordinator) = (plan(core, scope), core.env.index());
-    core.env.process().commits().begin(&plan);
+    core.shared.commits.begin(&plan);
     core.on_cores(&core.all_cores(), |core| {
         let Some((snapshot, temporary)) = begin_snapshot(core, &plan, &reports) else { return };
         let (index, commit, temporary) = (core.env.index(), plan.id, temporary.to_owned());
@@ -288,9 +288,9 @@ fn begin_background_save(core: &mut Core, scope: Scope, is_requested: bool) {
 }
 
 async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: SnapshotId, temporary: PathBuf) {
-    let process = core.borrow().env.process().clone();
+    let shared = core.borrow().shared.clone();
     let (commits, incremental) =
-        (process.commits(), core.borrow().env.config().persistence.rdb_save_incremental_fsync);
+        (&shared.commits, core.borrow().env.config().persistence.rdb_save_incremental_fsync);
     let end = async || {
         while commits.outcome(commit).is_none() {
             if !is_snapshot_wanted(&core.borrow_mut(), snapshot) {
@@ -305,8 +305,8 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
             if !is_snapshot_wanted(&core.borrow_mut(), snapshot) {
                 commits.abandon(commit, SaveOutcome::Flushed);
             }
-            let process = process.clone();
-            executor::run_on_helper(move || process.commits().commit(commit)).await;
+            let shared = shared.clone();
+            executor::run_on_helper(move || shared.commits.commit(commit)).await;
         }
         Err(WriteError::Io(_)) => commits.abandon(commit, SaveOutcome::Failed),
         Ok(()) | Err(WriteError::Cancelled) => {}
@@ -317,4 +317,9 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
         let _ = executor::remove(&temporary).await;
     }
     end_if_over(&mut core.borrow_mut());
+}
+
+/// The slots whose keys an atomic migration is copying to this core.
+fn slots_copied_in(core: &Core) -> SlotSet {
+    core.migration.importing_slots().collect()
 }

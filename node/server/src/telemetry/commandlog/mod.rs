@@ -12,6 +12,8 @@ use std::ops::Range;
 use commands::Args;
 use config::Insight;
 
+use crate::process::COMMAND_LOGS;
+
 /// Maximum number of arguments kept per command, and of bytes kept per argument.
 const ARGS_MAX: usize = 32;
 
@@ -30,7 +32,7 @@ pub enum LogReason {
 
 impl LogReason {
     /// All reasons, with their names in COMMANDLOG.
-    pub const NAMED: [(&'static str, LogReason); 3] = [
+    pub const NAMED: [(&'static str, LogReason); COMMAND_LOGS] = [
         ("slow", LogReason::Slow),
         ("large-request", LogReason::LargeRequest),
         ("large-reply", LogReason::LargeReply),

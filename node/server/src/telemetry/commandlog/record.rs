@@ -24,7 +24,7 @@ impl Telemetry {
     ) {
         if !command.has(SKIP_SLOWLOG) {
             let words = without_secrets(command, args);
-            let id = env.process().next_log_id(reason);
+            let id = env.process().next_log_id(reason as usize);
             self.commandlog.add(reason, id, clock::unix_ms() / 1000, value, &Args::new(&words));
         }
     }

@@ -10,7 +10,7 @@ use resp::parse_integer;
 use crate::client::call::Call;
 use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
-use crate::mesh::message::Message;
+use crate::core::message::Message;
 use crate::telemetry::hotkeys::TrackingOptions;
 
 const COUNT: usize = 10;

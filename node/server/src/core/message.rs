@@ -12,7 +12,7 @@ use crate::blocking::{Blocked, Search};
 use crate::client::affinity::MovingClient;
 use crate::client::pending_report::ReportPart;
 use crate::ingress::lent_replies::LentReply;
-use crate::mesh::Mesh;
+use crate::mesh::Payload;
 use crate::mesh::frame::Header;
 use crate::metrics::questions::{Answer, Question};
 use crate::migration::{CoreLoad, Handover};
@@ -150,28 +150,24 @@ pub enum Message {
     Evicted,
 }
 
-impl Message {
-    /// Whether a client can cause any number of these without waiting for the receiver.
-    pub(super) fn is_notice(&self) -> bool {
+impl Payload for Message {
+    fn requests(frames: Vec<u8>) -> Message {
+        Message::Requests(frames)
+    }
+
+    fn large_request(request: Box<(Header, Vec<Vec<u8>>)>) -> Message {
+        Message::LargeRequest(request)
+    }
+
+    fn replies(frames: Vec<u8>) -> Message {
+        Message::Replies(frames)
+    }
+
+    fn is_notice(&self) -> bool {
         matches!(self, Message::Published(_) | Message::Monitored { .. } | Message::Redirected { .. })
     }
-}
 
-impl Mesh {
-    /// The next received slots, ahead of other messages: a cross-core transaction cannot wait for the event loops to bring
-    /// them.
-    pub fn next_handover(&mut self) -> Option<(u16, Box<Handover>)> {
-        loop {
-            match self.receive()? {
-                (core, Message::Handover(handover)) => return Some((core, handover)),
-                other => self.passed_over.push_back(other),
-            }
-        }
-    }
-
-    /// Whether slots are waiting for room in the queue to one of `cores`.
-    pub fn has_unsent_handover(&self, cores: &[u16]) -> bool {
-        let peers = cores.iter().filter_map(|core| self.peers[usize::from(*core)].as_ref());
-        peers.flat_map(|peer| &peer.backlog).any(|unsent| matches!(unsent.peek(), Message::Handover(_)))
+    fn is_handover(&self) -> bool {
+        matches!(self, Message::Handover(_))
     }
 }

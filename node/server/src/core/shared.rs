@@ -1,0 +1,60 @@
+//! What the cores share, beyond the basics that are in `Process`.
+
+use std::sync::Arc;
+
+use config::Config;
+
+use crate::coordinator::Turns;
+use crate::eviction::shared::SharedMemory;
+use crate::propagation::journal::Journals;
+use crate::pubsub::directory::Directory;
+use crate::replication::process::ProcessReplication;
+use crate::shutdown::Shutdown;
+use crate::storage::aof::progress::AofProgress;
+use crate::storage::rdb::commit::Commits;
+use crate::storage::rdb::gather::Offers;
+
+/// The state that each subject shares among the cores.
+pub struct Shared {
+    /// What the cores have written for the replicas of the process, while it waits for a sibling.
+    pub journals: Journals,
+    /// The turns of the cores at the coordinator lock.
+    pub turns: Turns,
+    /// The subscriptions of each core.
+    pub directories: Vec<Arc<Directory>>,
+    /// What the cores have published of their memory.
+    pub memory: SharedMemory,
+    /// The save that all cores take part in.
+    pub commits: Commits,
+    /// What the cores tell one another while they load their files.
+    pub offers: Offers,
+    /// How far the append-only files of the cores have got.
+    pub aof_progress: Arc<AofProgress>,
+    /// The master and the replicas of the whole process.
+    pub replication: Arc<ProcessReplication>,
+    /// The state of a requested shutdown.
+    pub shutdown: Shutdown,
+}
+
+impl Shared {
+    pub fn new(config: &Config, cores: usize) -> Shared {
+        Shared {
+            journals: Journals::new(cores),
+            turns: Turns::new(cores),
+            directories: (0..cores).map(|_| Arc::default()).collect(),
+            memory: SharedMemory::new(cores),
+            commits: Commits::default(),
+            offers: Offers::default(),
+            aof_progress: Arc::new(AofProgress::new(cores)),
+            replication: Arc::new(ProcessReplication::new(config, cores)),
+            shutdown: Shutdown::new(cores),
+        }
+    }
+
+    /// The cores on which a message to `channel` may have subscribers.
+    pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
+        let slot = base::key_slot(channel);
+        (0..self.directories.len() as u16)
+            .filter(move |core| self.directories[usize::from(*core)].may_receive(slot))
+    }
+}

@@ -1,0 +1,4 @@
+//! Writes.
+
+mod observers;
+mod propagate;

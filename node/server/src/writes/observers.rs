@@ -1,0 +1,67 @@
+//! Tells the subjects that observe keys about their changes.
+
+use std::mem;
+
+use crate::core::Core;
+use crate::keyspace::BulkChange;
+use crate::process::session::SessionId;
+use crate::{migration, pubsub, tracking};
+
+impl Core {
+    /// The work of [`Core::notify_key_events`] when there are changes.
+    pub fn pass_on_key_events(&mut self, actor: Option<SessionId>) {
+        let selected = self.data.keys().selected();
+        let expired = mem::take(&mut self.data.effects_mut().expired);
+        for key in &expired {
+            self.watch.expired(selected, key);
+            self.migration.key_expired(selected, key);
+            self.blocked.written(key);
+            tracking::invalidate(self, key, actor, true);
+        }
+        self.data.effects_mut().expired = expired;
+        let touched = mem::take(&mut self.data.effects_mut().touched);
+        for touch in &touched {
+            let db = touch.db.unwrap_or(selected);
+            if touch.modified {
+                self.watch.written(db, &touch.key);
+                self.migration.key_changed(db, &touch.key);
+                self.blocked.written(&touch.key);
+                tracking::invalidate(self, &touch.key, actor, false);
+            }
+            if let Some((class, event)) = touch.event.filter(|_| !self.migration.hides_key(&touch.key)) {
+                pubsub::notify(self, class, event, db, &touch.key);
+            }
+        }
+        self.data.effects_mut().touched = touched;
+    }
+
+    /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
+    pub fn update_event_recording(&mut self) {
+        self.data.effects_mut().listening = !self.watch.is_empty()
+            || !self.blocked.is_empty()
+            || self.migration.has_exports()
+            || self.pubsub.wants_events(&self.env, &self.interests)
+            || self.tracking.is_active();
+    }
+
+    /// Tells the observers of keys about a change before it is made.
+    pub fn before_bulk_change(&mut self, change: BulkChange<'_>) {
+        match change {
+            BulkChange::Databases => {
+                tracking::invalidate_all(self);
+                migration::fail_slot_migrations(self);
+                self.blocked.all_written();
+            }
+            BulkChange::Slots(slots) => tracking::invalidate_slots(self, slots),
+        }
+    }
+
+    /// Passes the recorded changes on. `actor` is the client that made them, if any.
+    #[inline(always)]
+    pub fn notify_key_events(&mut self, actor: Option<SessionId>) {
+        let effects = self.data.effects();
+        if !effects.touched.is_empty() || !effects.expired.is_empty() {
+            self.pass_on_key_events(actor);
+        }
+    }
+}

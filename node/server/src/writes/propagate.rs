@@ -1,0 +1,70 @@
+//! Adds commands to the open batch, and gives it to the replicas and the AOF. See [`crate::propagation`].
+
+use ::replication::Ticket;
+use base::key_slot;
+
+use crate::cluster_node::route;
+use crate::core::Core;
+use crate::core::message::Message;
+use crate::mesh::gates::Tickets;
+use crate::propagation::batch::{AOF, CORE_REPLICAS};
+
+impl Core {
+    /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
+    pub fn feed_targets(&mut self) {
+        // MIGRATE may have brought the key, or its source may have just deleted it.
+        if self.cluster.has_open_slots() && !self.propagation.is_sharing() {
+            self.propagation.journal_mut().fence(self.mesh.gates());
+        }
+        let batch = self.propagation.batch();
+        batch.read(CORE_REPLICAS, |parts, span| {
+            self.replication.feed(parts, span);
+            let bytes: usize = parts.iter().map(|part| part.bytes().len()).sum();
+            self.telemetry.bill_replicated_bytes(bytes * self.replication.replicas().len());
+        });
+        if self.aof.is_recording() {
+            let now_s =
+                self.env.config().persistence.aof_timestamp_enabled.then_some(self.env.now_ms() / 1000);
+            batch.read(AOF, |parts, span| self.aof.append(parts, span, now_s, self.propagation.is_sharing()));
+        }
+    }
+
+    /// Adds what this core has collected to the stream of the process.
+    #[inline]
+    pub fn publish_journal(&mut self) {
+        if self.propagation.journal().has_news() {
+            let wake = |core| self.mesh.send(core, || Message::ShareStored);
+            self.replication.publish_journal(self.propagation.journal_mut(), &self.shared.journals, wake);
+        }
+    }
+
+    /// Ends the share of this core in a transaction.
+    pub fn seal_share(&mut self, tickets: &Tickets) {
+        let has_share = |ticket: &&Ticket| ticket.cores.contains(&self.env.index());
+        self.aof.seal_share(tickets.aof.as_ref().filter(has_share));
+        self.propagation.journal_mut().seal_share(tickets.stream.as_ref().filter(has_share));
+        self.propagation.take_has_share();
+        self.propagation.set_step(None);
+    }
+
+    /// Turns the recording of commands on if any target takes them, and off otherwise.
+    pub fn update_recording(&mut self) {
+        let has_own_targets = self.replication.takes_commands() || self.aof.is_recording();
+        let writes_process_stream = self.shared.replication.has_backlog() && !self.data.is_imported();
+        self.propagation.set_own_targets(has_own_targets);
+        self.propagation.journal_mut().switch(writes_process_stream);
+        self.data.set_recording(has_own_targets || writes_process_stream || self.migration.takes_commands());
+    }
+
+    /// Sends the command that repeats a deletion to the replicas and the append-only file.
+    pub fn propagate_deletion(&mut self, words: &[&[u8]]) {
+        self.migration.deleted(&self.data, words);
+        let is_internal = self.propagation.journal().is_on()
+            && route::moves_key_of_sibling(&self.cluster, false, key_slot(words[1]));
+        // Whether MIGRATE has sent this key to a sibling before it was evicted is not known yet.
+        if self.propagation.journal().is_on() && self.migration.holds_key(words[1]) {
+            self.propagation.journal_mut().break_history();
+        }
+        self.propagate_unless_internal(words, is_internal);
+    }
+}
