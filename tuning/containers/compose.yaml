@@ -1,5 +1,5 @@
 # Three processes of two cores: three masters, each with a replica in another container.
-# node/docs/operations.md, "Containers", has the steps and the reason for each setting.
+# node/docs/install.md, "Containers", has the steps, and kubernetes.yaml the reasons for the settings.
 # secret.conf sets requirepass and masterauth, and cluster-secret, which closes the cluster bus.
 name: ringmaster
 
@@ -27,6 +27,7 @@ x-process: &process
   restart: unless-stopped
   stop_grace_period: 60s
   mem_limit: 4g
+  # Each core locks 256 KiB, counted over all containers of a user, and accepts 10,000 clients.
   ulimits: {memlock: 8388608, nofile: 65536}
   security_opt: ["seccomp=seccomp.json", "no-new-privileges"]
   cap_drop: [ALL]

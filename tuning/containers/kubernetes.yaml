@@ -1,5 +1,5 @@
 # Three processes of two cores on three hosts: three masters, each with a replica on another host.
-# node/docs/operations.md, "Containers", has the steps and the reason for each setting.
+# node/docs/install.md, "Containers", has the steps.
 # secret.conf sets requirepass and masterauth, and cluster-secret, which closes the cluster bus.
 apiVersion: v1
 kind: Service
@@ -7,6 +7,7 @@ metadata:
   name: ringmaster
 spec:
   clusterIP: None
+  # A pod becomes ready only when it has found the others. That is also why all start in parallel.
   publishNotReadyAddresses: true
   selector: {app: ringmaster}
   ports:
@@ -21,6 +22,7 @@ spec:
   serviceName: ringmaster
   replicas: 3
   podManagementPolicy: Parallel
+  # With cluster-role-balance, a restarted pod gets its master roles back before the next one is stopped.
   minReadySeconds: 10
   selector:
     matchLabels: {app: ringmaster}
@@ -28,6 +30,7 @@ spec:
     metadata:
       labels: {app: ringmaster}
     spec:
+      # On SIGTERM, the server fails over its masters and then saves, so it needs no preStop hook.
       terminationGracePeriodSeconds: 60
       automountServiceAccountToken: false
       affinity:
@@ -47,36 +50,47 @@ spec:
           imagePullPolicy: IfNotPresent
           args: [
             "/etc/ringmaster/secret.conf",
+            # Each core is a node with its own directory, so their number must not depend on the host.
             "--cores", "2",
             "--dir", "/data",
+            # A master that restarts before it is replaced must still have all its writes.
             "--appendonly", "yes",
             "--ingress-parallel-scripts", "tagged",
+            # Snapshots, buffers, fragmentation and a full sync need the rest of the memory limit.
             "--maxmemory", "3gb",
             "--cluster-seeds", "ringmaster.$(NAMESPACE).svc",
             "--cluster-processes", "3",
             "--cluster-replicas", "1",
             "--cluster-role-balance", "auto",
+            # The slots of a failed host are unavailable for about this long.
             "--cluster-node-timeout", "5000",
+            # Nodes and clients find a pod by this name after its address has changed, and certificates can use it.
             "--cluster-announce-hostname", "$(POD).ringmaster.$(NAMESPACE).svc",
             "--cluster-preferred-endpoint-type", "hostname",
+            # There is no second replica to wait for.
             "--repl-diskless-sync-delay", "0",
+            # A renewed certificate in the secret takes effect without a restart.
             "--tls-auto-reload-interval", "60",
             "--metrics-port", "9121",
+            # The kubelet sends its probes to the pod's address.
             "--metrics-bind", "* -::*"]
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+          # Loading a large data set must not be mistaken for a hang.
           startupProbe:
             httpGet: {path: /startupz, port: 9121}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 900
+          # A rolling update waits until the cluster is up and the pod's replicas have synchronized.
           readinessProbe:
             httpGet: {path: /readyz, port: 9121}
             periodSeconds: 2
             timeoutSeconds: 2
+          # A pod is restarted only if a core hangs, not because the cluster is down.
           livenessProbe:
             httpGet: {path: /livez, port: 9121}
             periodSeconds: 10
@@ -95,6 +109,7 @@ spec:
       volumes:
         - name: secret
           secret: {secretName: ringmaster}
+  # The volume also stores the node IDs. The server writes nowhere else.
   volumeClaimTemplates:
     - metadata:
         name: data
@@ -108,6 +123,7 @@ kind: PodDisruptionBudget
 metadata:
   name: ringmaster
 spec:
+  # A failover needs a majority of the masters, so only one process may be down at a time.
   maxUnavailable: 1
   selector:
     matchLabels: {app: ringmaster}
@@ -123,6 +139,7 @@ spec:
     - from:
         - podSelector:
             matchLabels: {app: ringmaster}
+    # Other pods reach the client ports of up to 64 cores and the metrics, but not the cluster bus.
     - ports:
         - {port: 6379, endPort: 6442}
         - {port: 9121}

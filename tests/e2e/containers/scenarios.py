@@ -92,7 +92,7 @@ def authority(cluster, serial):
 
 
 def rotate(cluster, writers):
-    """Changes all passwords, all certificates and the authority, in the order of operations.md."""
+    """Changes all passwords, all certificates and the authority, in the order of security.md."""
 
     def everywhere(*command):
         for pod in cluster.pods:
