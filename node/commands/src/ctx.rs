@@ -141,8 +141,6 @@ pub struct Ctx<'a> {
     pub may_block: bool,
     /// Whether the user may read keys that the command does not name (SORT's BY and GET).
     pub reads_every_key: bool,
-    /// The number of the slot at which SCAN stops, because another core goes on there; 16384 if there is none.
-    pub scan_end: usize,
     /// Whether a large value may be decoded on another thread; see [`Ctx::offload_decode`].
     pub may_offload_decode: bool,
     /// The value that another thread decoded for this command.

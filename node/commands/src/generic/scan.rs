@@ -51,7 +51,7 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let (mut found_count, mut seen, mut steps) = (0, 0, options.count.saturating_mul(STEPS_PER_COUNT));
     let mut expired = Vec::new();
     loop {
-        cursor = step_until(ctx.scan_end, ctx.db.keys.all(), cursor, slot, &mut |entry| {
+        cursor = step(ctx.db.keys.all(), cursor, slot, &mut |entry| {
             seen += 1;
             if kind.is_some_and(|kind| kind != entry.value_type()) || !options.matches_pattern(entry.key()) {
                 return;
@@ -64,8 +64,7 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
             found_count += 1;
         });
         steps -= 1;
-        if cursor == 0 || cursor as usize % SLOT_COUNT == ctx.scan_end || seen >= options.count || steps == 0
-        {
+        if cursor == 0 || seen >= options.count || steps == 0 {
             break;
         }
     }
@@ -79,27 +78,6 @@ pub(crate) fn scan(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     ctx.reply.array(found_count);
     ctx.reply.append(&found);
     Ok(())
-}
-
-/// Like [`step`], but leaves out the slots from number `end` on. If they are next, the cursor is that of slot `end`.
-fn step_until(
-    end: usize,
-    keyspace: &Keyspace,
-    cursor: u64,
-    only: Option<Slot>,
-    emit: &mut impl FnMut(&store::Entry),
-) -> u64 {
-    if end == SLOT_COUNT {
-        return step(keyspace, cursor, only, emit);
-    }
-    let next_slot = only.or_else(|| keyspace.next_filled_slot(cursor as usize % SLOT_COUNT));
-    let next = next_slot.filter(|slot| slot.index() < end).map(|_| step(keyspace, cursor, only, emit));
-    match next {
-        // No other core has keys that match.
-        Some(0) if only.is_some() => 0,
-        Some(next @ 1..) if (next as usize) % SLOT_COUNT < end => next,
-        _ => end as u64,
-    }
 }
 
 /// One scan step over all keys, or over those of one slot only. The low bits of a cursor are its slot.

@@ -46,7 +46,6 @@ impl Server {
             may_block: false,
             origin: crate::Origin::Node,
             reads_every_key: true,
-            scan_end: base::SLOT_COUNT,
             may_offload_decode: false,
             decoded: &mut None,
         };

@@ -208,7 +208,6 @@ fn run(keyspace: &mut Databases, words: &Words, reads_every_key: bool) -> Seen {
         may_block: true,
         origin: crate::Origin::Node,
         reads_every_key,
-        scan_end: base::SLOT_COUNT,
         may_offload_decode: false,
         decoded: &mut None,
     };

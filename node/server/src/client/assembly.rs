@@ -1,30 +1,19 @@
 //! Puts the replies of the pieces of a transaction (`mesh::gates`) together.
 //!
-//! A piece answers with a tag of two bytes, then the replies of its commands.
+//! A piece answers with the number of its core in two bytes, then the replies of its commands.
 
 use commands::table::SplitReply;
 use resp::{ParsedReply, Proto, Reply};
 use smallvec::SmallVec;
 
-/// In the tag of a page of SCAN, beside its number: no page follows.
-pub const LAST_PAGE: u16 = 1 << 15;
-
 /// A reply that waits for pieces.
 pub struct Assembly {
-    shape: Shape,
+    steps: Steps,
     /// The protocol version at the time of the request.
     proto: Proto,
-    /// The number of pieces, once it is known.
-    expected: Option<usize>,
-    /// The replies that have come, in the order of their tags.
+    pieces: usize,
+    /// The replies that have come, in the order of their cores.
     parts: SmallVec<[(u16, Vec<u8>); 2]>,
-}
-
-enum Shape {
-    /// The tags are the numbers of cores.
-    Commands(Steps),
-    /// The tags count the pages.
-    Pages,
 }
 
 /// Which cores reply to each command of a transaction.
@@ -97,51 +86,24 @@ pub fn merge_split(merge: SplitReply, owners: &[u16], replies: &[(u16, &[u8])], 
     }
 }
 
-/// The cursor and the array of keys of a reply of SCAN; `None` if it is an error.
-pub fn read_page(page: &[u8]) -> Option<(u64, ParsedReply<'_>)> {
-    let mut parts = ParsedReply::of(page)?.elements();
-    Some((resp::parse_integer(parts.next()?.string()?)? as u64, parts.next()?))
-}
-
-fn join_pages(parts: &[(u16, Vec<u8>)], reply: &mut Reply) {
-    let last = &parts[parts.len() - 1].1;
-    let Some((cursor, _)) = read_page(last).filter(|_| parts.len() > 1) else { return reply.raw(last) };
-    let pages = || parts.iter().filter_map(|(_, page)| Some(read_page(page)?.1));
-    reply.array(2);
-    reply.bulk_integer(cursor as i64);
-    reply.array(pages().map(|keys| keys.header().value_count()).sum());
-    pages().for_each(|keys| reply.raw(keys.body()));
-}
-
 impl Assembly {
     /// The reply of a transaction with so many `pieces`.
-    pub fn of_commands(steps: Steps, pieces: usize, proto: Proto) -> Assembly {
-        Assembly { shape: Shape::Commands(steps), proto, expected: Some(pieces), parts: SmallVec::new() }
-    }
-
-    /// The reply of a SCAN that goes from core to core.
-    pub fn of_pages(proto: Proto) -> Assembly {
-        Assembly { shape: Shape::Pages, proto, expected: None, parts: SmallVec::new() }
+    pub fn new(steps: Steps, pieces: usize, proto: Proto) -> Assembly {
+        Assembly { steps, proto, pieces, parts: SmallVec::new() }
     }
 
     /// Adds the answer of a piece. Returns the whole reply after the last one.
     pub fn add(&mut self, answer: &[u8]) -> Option<Reply> {
         let (tag, resp) = answer.split_first_chunk().expect("a piece begins with its tag");
         let tag = u16::from_le_bytes(*tag);
-        if self.expected.is_none() && tag & LAST_PAGE != 0 {
-            self.expected = Some(usize::from(tag ^ LAST_PAGE) + 1);
-        }
         let at = self.parts.partition_point(|(other, _)| *other < tag);
         self.parts.insert(at, (tag, resp.to_vec()));
-        if self.expected != Some(self.parts.len()) {
+        if self.parts.len() < self.pieces {
             return None;
         }
         let len: usize = self.parts.iter().map(|(_, resp)| resp.len()).sum();
         let mut reply = Reply::with_buffer(Vec::with_capacity(len + 32), self.proto);
-        match &self.shape {
-            Shape::Commands(steps) => steps.write(&self.parts, &mut reply),
-            Shape::Pages => join_pages(&self.parts, &mut reply),
-        }
+        self.steps.write(&self.parts, &mut reply);
         Some(reply)
     }
 }
@@ -168,14 +130,8 @@ mod tests {
         steps.push(SplitReply::Same, &[2]);
         let answers = [(5, "+OK *2 $1 a $-1 :1 "), (2, "*1 $1 b :2 -ERR ")];
         assert_eq!(
-            whole(Assembly::of_commands(steps, 2, Proto::Resp2), &answers),
+            whole(Assembly::new(steps, 2, Proto::Resp2), &answers),
             "*4 +OK *3 $1 a $1 b $-1 :3 -ERR "
         );
-    }
-
-    #[test]
-    fn pages_are_joined_in_their_order_with_the_last_cursor() {
-        let answers = [(2 | LAST_PAGE, "*2 $1 9 *1 $1 c "), (0, "*2 $1 3 *1 $1 a "), (1, "*2 $1 6 *0 ")];
-        assert_eq!(whole(Assembly::of_pages(Proto::Resp2), &answers), "*2 $1 9 *2 $1 a $1 c ");
     }
 }

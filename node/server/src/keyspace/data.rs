@@ -35,8 +35,6 @@ pub struct Data {
     pub(super) settings: Settings,
     /// The value for the running RESTORE, if a helper thread has decoded it.
     pub(super) decoded: Option<Decoded>,
-    /// See [`Ctx::scan_end`].
-    scan_end: usize,
     /// Number of changes to keys since the last save.
     pub(super) dirty: u64,
     /// Number of changes before those.
@@ -63,7 +61,6 @@ impl Data {
             effects: Effects::default(),
             settings: data_settings(config),
             decoded: None,
-            scan_end: base::SLOT_COUNT,
             dirty: 0,
             saved: 0,
             open_handovers: 0,
@@ -208,7 +205,7 @@ impl Data {
         reply: &'a mut Reply,
         random: &'a mut Random,
     ) -> Ctx<'a> {
-        let Data { keys, effects, garbage, settings, decoded, scan_end, .. } = self;
+        let Data { keys, effects, garbage, settings, decoded, .. } = self;
         effects.reset();
         Ctx {
             db: Db::new(keys, slot, now_ms, effects, garbage, settings).no_touch(context.no_touch),
@@ -218,16 +215,10 @@ impl Data {
             origin: context.origin,
             may_block: context.may_block,
             reads_every_key: true,
-            scan_end: *scan_end,
             // Later commands of its client may be queued behind a forwarded command, unless it came as a large request.
             may_offload_decode: context.may_block && (context.reply_seq.is_none() || args.are_all_shared()),
             decoded,
         }
-    }
-
-    /// Sets [`Ctx::scan_end`] for the next commands.
-    pub fn set_scan_end(&mut self, end: usize) {
-        self.scan_end = end;
     }
 
     /// Forgets the effects of the last command, and returns the selected database as a command sees it.

@@ -212,11 +212,6 @@ impl Gates {
         self.begun < count
     }
 
-    /// The number of the first slot after `slot` that the own gate did not show when it was last open.
-    pub fn end_of_range(&self, slot: Slot) -> usize {
-        self.lock(self.own).slots.first_missing(slot)
-    }
-
     /// Whether a piece that may fill a key of `slot` waits for `core`.
     pub fn may_fill(&self, core: u16, slot: Slot) -> bool {
         let finished = self.finished_by(core);

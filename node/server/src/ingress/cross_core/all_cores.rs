@@ -31,18 +31,18 @@ pub(super) fn run_on_all_keys(core: &mut Core, request: Request<'_>, merge: Merg
         Merge::Random => ReplyMerge::RandomNonNull(core.random.next_u64()),
         _ => reply_merge(merge, core.env.config(), &Args::new(request.words)),
     };
-    let (cores, parts) = run_on_each_core(core, request);
+    let (cores, parts) = run_on_each_core(core, request, core.all_cores());
     let mut whole = PartialReply::new(merge, parts.len());
     let whole =
         parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into();
     if counts_keys { without_copies(core, request, &cores, whole) } else { whole }
 }
 
-/// Runs a data command on all cores, as one call. Returns the cores whose keys the ingress shows, and their outcomes.
-pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>) -> (Cores, Vec<Outcome>) {
-    let (coordinator, cores) = (core.env.index(), core.all_cores());
+/// Runs a data command on `cores`, as one call. Returns those whose keys the ingress shows, and their outcomes.
+pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>, cores: Cores) -> (Cores, Vec<Outcome>) {
+    let first = if cores.contains(&core.env.index()) { core.env.index() } else { cores[0] };
     let parts = core.on_cores(&cores, |core| {
-        let is_first = core.env.index() == coordinator;
+        let is_first = core.env.index() == first;
         let request = if is_first { request } else { request.step(request.command, request.words) };
         let writes = request.command.has(table::WRITE);
         // A script that has written is not refused, but the keys of a replica are not its to change.
@@ -50,7 +50,7 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>) -> (Cores,
             return (false, None);
         }
         let is_shown = writes || core.cluster.has_keys_of_process();
-        // The coordinator's part counts the call.
+        // The first part counts the call.
         (is_shown, (is_shown || is_first).then(|| run_as_job(core, request, &mut |_| ())))
     });
     // While roles change, each core may leave the keys to another one. There must be a reply all the same.

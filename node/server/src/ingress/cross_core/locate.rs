@@ -19,6 +19,7 @@ use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::exec::admission;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
+use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
 use crate::mesh::sized_message::Parcel;
 use crate::migration;
@@ -154,17 +155,21 @@ pub fn admit_across_cores(
         probe::mark(Mark::ScriptMeetsLoadingCore);
         return Err(Obstacle::State(LOADING));
     }
+    if command.cross_core == table::CrossCore::Scan {
+        let (cores, _) = scan::hold_owners(core, args, context.db).ok_or(Obstacle::Later)?;
+        return ask_cores(core, &cores, question);
+    }
     // A message touches no data, and scripts send many.
     let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB);
     if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(&core.env, command) {
-        return ask_all_cores(core, question);
+        return ask_cores(core, &core.all_cores(), question);
     }
     let may_roam = core.coordinator.has_all() || core.env.process().core_count() == 1;
     if may_roam
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (core.env.process().any_core_holds_writes() || core.shared.shutdown.is_requested())
     {
-        ask_all_cores(core, question)?;
+        ask_cores(core, &core.all_cores(), question)?;
     }
     match &keys_of(command, args)[..] {
         [] => admission::check_owner(core, demand, false),
@@ -172,8 +177,8 @@ pub fn admit_across_cores(
     }
 }
 
-fn ask_all_cores(core: &mut Core, question: Question) -> Result<(), Obstacle> {
-    let answers = core.visit_cores(&core.all_cores(), |core| {
+fn ask_cores(core: &mut Core, cores: &[u16], question: Question) -> Result<(), Obstacle> {
+    let answers = core.visit_cores(cores, |core| {
         // A script or SORT can come to any key, and cannot wait then, not even to read.
         let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
         let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;

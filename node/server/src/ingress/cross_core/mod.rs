@@ -59,11 +59,18 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
     let own = CoreSet::from_iter([core.env.index()]);
     let mut cores = own;
     let mut needs_lock = false;
-    each_command(client, command, args, |command, args| {
-        cores.add(&cores_of_command(core, command, args));
-        // A server command can close the gate. Without the lock, that would run pieces within the transaction.
-        needs_lock |= !matches!(command.run, Run::Data(_));
-    });
+    if command.cross_core == CrossCore::Scan {
+        // It may go on to further cores.
+        needs_lock = true;
+        cores
+            .add(&scan::first_slot(args).and_then(|slot| locate::owner_of(core, slot)).into_iter().collect());
+    } else {
+        each_command(client, command, args, |command, args| {
+            cores.add(&cores_of_command(core, command, args));
+            // A server command can close the gate. Without the lock, that would run pieces within the transaction.
+            needs_lock |= !matches!(command.run, Run::Data(_));
+        });
+    }
     cores.add(&queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied().collect());
     // An operator's command does not queue up behind the scripts.
     let is_on_keys = matches!(command.run, Run::Data(_))

@@ -5,7 +5,6 @@
 //! - `outbox`: collects the commands of pipelines.
 //! - `plan`: cuts a command or a transaction into pieces.
 //! - `run`: what the gate of a core admits, and how the core runs its pieces.
-//! - `scan`: SCAN, whose piece goes to the core of its cursor.
 //! - `pop`: blocking pops on keys of several slots.
 //!
 //! What cannot run this way is left to `ingress::cross_core`.
@@ -14,7 +13,6 @@ mod outbox;
 mod plan;
 mod pop;
 mod run;
-mod scan;
 
 use base::key_slot;
 use base::probe::{self, Mark};
@@ -97,7 +95,6 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         CrossCore::Lend(Lend::FirstExisting) if command.may_block(args) => {
             return pop::start(core, client, command, args);
         }
-        CrossCore::Scan => scan::plan(core, client, command, args),
         CrossCore::Exec => Plan::of_transaction(core, client),
         _ if command.may_block(args) => None,
         _ => Plan::of_command(core, client, command, args),
@@ -133,12 +130,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
     core.telemetry.log_large_request(&core.env, command, args);
     core.telemetry.set_log_client(noted, client.peer(), client.name());
     core.order_earlier_commands(client, false);
-    if command.cross_core == CrossCore::Scan && client.has_reply_queue() {
-        // Further pages have no place in the order yet.
-        client.await_sibling();
-    } else {
-        client.count_commands(1);
-    }
+    client.count_commands(1);
     true
 }
 
@@ -165,20 +157,13 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     {
         return Err(Refusal::Closed);
     }
-    let mut assembly =
-        || match () {
-            // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
-            () if channels
-                .iter()
-                .any(|(name, cores)| core.shared.subscribers(name).any(|core| !cores.contains(&core))) =>
-            {
-                None
-            }
-            () => Some(steps.take().map_or_else(
-                || Assembly::of_pages(proto),
-                |steps| Assembly::of_commands(steps, count, proto),
-            )),
-        };
-    let reserve = || Some(core.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly()?))));
-    core.mesh.queue_pieces(all, reserve)
+    core.mesh.queue_pieces(all, || {
+        // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
+        if channels.iter().any(|(name, cores)| core.shared.subscribers(name).any(|one| !cores.contains(&one)))
+        {
+            return None;
+        }
+        let assembly = Assembly::new(std::mem::take(steps), count, proto);
+        Some(core.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly))))
+    })
 }

@@ -18,14 +18,13 @@ use crate::mesh::gates::{Admits, Pieces, SlotUse};
 /// A request that is ready to be queued.
 pub(super) struct Plan {
     pub(super) all: Pieces,
-    /// `None` for SCAN.
-    pub(super) steps: Option<Steps>,
+    pub(super) steps: Steps,
     /// The channels of its messages, with the cores that get them.
     pub(super) channels: Vec<(Vec<u8>, Cores)>,
 }
 
 impl Plan {
-    pub(super) fn new(steps: Option<Steps>) -> Plan {
+    fn new(steps: Steps) -> Plan {
         Plan { all: Pieces::default(), steps, channels: Vec::new() }
     }
 
@@ -36,7 +35,7 @@ impl Plan {
         command: CommandRef,
         args: &Args<'_>,
     ) -> Option<Plan> {
-        let mut plan = Plan::new(Some(Steps::new(false)));
+        let mut plan = Plan::new(Steps::new(false));
         plan.add(core, client, command, args, 0)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
@@ -46,7 +45,7 @@ impl Plan {
     pub(super) fn of_transaction(core: &Core, client: &Client) -> Option<Plan> {
         let transaction =
             client.transaction().filter(|one| !one.watches_here() && one.watched_siblings().is_empty())?;
-        let mut plan = Plan::new(Some(Steps::new(true)));
+        let mut plan = Plan::new(Steps::new(true));
         for (step, queued) in (0..).zip(transaction.queue()) {
             let words = queued.words();
             let args = &Args::new(&words);
@@ -94,7 +93,7 @@ impl Plan {
         let first = *owners.first()?;
         if owners.iter().all(|core| *core == first) {
             self.write(first, &header, args, Admits::Reads);
-            self.steps.as_mut()?.push(SplitReply::Same, &[first]);
+            self.steps.push(SplitReply::Same, &[first]);
             return Some(());
         }
         let CrossCore::Split(split) = command.cross_core else { return None };
@@ -105,7 +104,7 @@ impl Plan {
                 self.write(core_index, &header, &Args::new(words), Admits::Reads)
             });
         }
-        self.steps.as_mut()?.push(split.reply, &owners);
+        self.steps.push(split.reply, &owners);
         Some(())
     }
 
@@ -120,13 +119,13 @@ impl Plan {
             let needs = if *core_index == publisher { Admits::Reads } else { Admits::Messages };
             self.write(*core_index, &Header { counts: *core_index == publisher, ..*header }, args, needs);
         }
-        self.steps.as_mut()?.push(SplitReply::Sum, &cores);
+        self.steps.push(SplitReply::Sum, &cores);
         self.channels.push((args[1].to_vec(), cores));
         Some(())
     }
 
     /// Adds a frame to the piece of `core`.
-    pub(super) fn write(&mut self, core: u16, header: &Header, args: &Args<'_>, needs: Admits) {
+    fn write(&mut self, core: u16, header: &Header, args: &Args<'_>, needs: Admits) {
         // Room for a second command saves most pieces from growing.
         let piece = self.all.of(core, args.request_len() + 128);
         (piece.reply_to, piece.needs) = (Some((header.session, 0)), piece.needs.max(needs));

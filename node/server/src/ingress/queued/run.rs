@@ -3,7 +3,7 @@
 use base::Slot;
 use base::probe::{self, Mark};
 use commands::Args;
-use commands::table::{self, CrossCore};
+use commands::table;
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
@@ -15,7 +15,7 @@ use crate::eviction::make_room;
 use crate::exec::admission;
 use crate::ingress::cross_core::{serves_settled, slot_of};
 use crate::ingress::forwarded::{context_of, run_commands};
-use crate::ingress::queued::{is_message, is_sharded, scan};
+use crate::ingress::queued::{is_message, is_sharded};
 use crate::ingress::{answers, count_call};
 use crate::mesh::frame::{self, Header, Words};
 use crate::mesh::gates::{Admits, Piece, Promise};
@@ -157,10 +157,6 @@ fn run_piece(core: &mut Core, piece: &Piece, reply: &mut Reply) {
         let (before, header) = (frames.len(), frame::read_request_into(&mut frames, &mut words));
         let (command, args) = (header.command(), &Args::new(&words));
         reply.proto = header.proto;
-        if command.cross_core == CrossCore::Scan {
-            scan::run_page(core, piece, &header, args, reply);
-            break;
-        }
         if reply.is_empty() {
             reply.raw(&piece.core.to_le_bytes());
         }
