@@ -18,14 +18,13 @@ use runtime::allocator;
 use store::DbIndex;
 
 use crate::blocking::Blocked;
-use crate::blocking::clients::Scope;
 use crate::blocking::serve::run_again;
 use crate::command::Demand;
-use crate::coordinator::distinct;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::exec::admission;
 use crate::keyspace::{in_database, key_exists};
+use crate::mesh::Mesh;
 use crate::process::session::SessionId;
 
 const SEARCHING: u8 = 0;
@@ -91,34 +90,24 @@ pub fn first_existing<'a, K: AsRef<[u8]> + ?Sized>(
 }
 
 /// Keeps the wait of a client of this core, whose first keys are here and missing, and searches the others at their `owners`.
-pub fn begin_search(core: &mut Core, wait: Blocked, owners: Vec<u16>) {
-    let (session, own, passed) = (wait.context.session, core.env.index(), wait.keys().len());
-    let number = core.blocked.cross_core_wait(session).0;
-    let cores = distinct(owners.iter().copied().chain([own])).to_vec();
-    let wait = wait.at_home(number, cores).sharing(core.blocked.new_serial(), Some(WaitClaim::new()));
-    go_on(core, &wait, number, &owners, passed);
-    core.blocked.add(session, wait);
+pub fn begin_search(core: &mut Core, mut wait: Blocked, owners: Vec<u16>) {
+    wait.claim = Some(WaitClaim::new());
+    let wait = core.blocked.add_home(wait, &owners);
+    go_on(&mut core.mesh, wait, &owners, wait.keys().len());
     core.update_event_recording();
 }
 
-fn go_on(core: &mut Core, wait: &Blocked, number: u64, owners: &[u16], passed: usize) {
+fn go_on(mesh: &mut Mesh<Message>, wait: &Blocked, owners: &[u16], passed: usize) {
     let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(WaitClaim::settle) };
-    core.mesh.send(*next, || {
-        Message::Search(Box::new(Search {
-            wait: wait.copied().into_copy(number),
-            owners: owners.to_vec(),
-            passed,
-        }))
+    mesh.send(*next, || {
+        Message::Search(Box::new(Search { wait: wait.copied(), owners: owners.to_vec(), passed }))
     });
 }
 
 /// Looks at the next keys of a search, which should be on this core.
 pub fn continue_search(core: &mut Core, Search { wait, owners, passed }: Search) {
     let (session, own) = (wait.context.session, core.env.index());
-    let (Some(claim), Scope::Copy(number)) = (wait.claim().cloned(), wait.scope.clone()) else { return };
-    if !claim.is_searching() {
-        return;
-    }
+    let Some(claim) = wait.claim().filter(|claim| claim.is_searching()) else { return };
     let end = passed + owners[passed..].iter().take_while(|core| **core == own).count();
     let keys: Vec<Bytes> = wait
         .all_keys()
@@ -127,18 +116,17 @@ pub fn continue_search(core: &mut Core, Search { wait, owners, passed }: Search)
         .filter(|(_, core)| **core == own)
         .map(|(key, _)| key)
         .collect();
-    if may_pop(core, &wait, &keys) {
-        core.blocked.extend_search(session, &wait, keys);
-        core.update_event_recording();
-        match try_pop(core, session) {
-            Pop::Done => return core.serve_blocked(),
-            Pop::Nothing => return go_on(core, &wait, number, &owners, end),
-            Pop::NeedsLock => {}
+    core.blocked.set_keys(&wait, keys);
+    core.update_event_recording();
+    match try_pop(core, session) {
+        Pop::Done => {}
+        Pop::Nothing => return go_on(&mut core.mesh, &wait, &owners, end),
+        Pop::NeedsLock => {
+            probe::mark(Mark::SearchNeedsLock);
+            claim.settle();
+            core.blocked.make_due(session);
         }
     }
-    probe::mark(Mark::SearchNeedsLock);
-    claim.settle();
-    core.blocked.make_due(session);
     core.serve_blocked();
 }
 
@@ -152,17 +140,17 @@ pub(super) enum Pop {
     NeedsLock,
 }
 
-fn may_pop(core: &Core, wait: &Blocked, keys: &[Bytes]) -> bool {
+fn may_pop(core: &Core, wait: &Blocked) -> bool {
     !core.coordinator.in_transaction()
         && !core.env.process().any_core_holds_writes()
         && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
-        && keys.iter().all(|key| core.admits_writes_in(key_slot(key)))
+        && wait.keys().iter().all(|key| core.admits_writes_in(key_slot(key)))
 }
 
 /// Serves a cross-core wait from the first of its keys on this core that exists.
 pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
     let Some(wait) = core.blocked.get(session) else { return Pop::Done };
-    let Some(claim) = wait.claim().filter(|_| may_pop(core, wait, wait.keys())).cloned() else {
+    let Some(claim) = wait.claim().filter(|_| may_pop(core, wait)).cloned() else {
         return Pop::NeedsLock;
     };
     let (db, own_keys, all_keys) = (wait.context.db, wait.keys().to_vec(), wait.all_keys());

@@ -18,18 +18,18 @@ use crate::blocking::WaitClaim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::cluster_node::route::serving_core;
-use crate::coordinator::CoreSet;
+use crate::coordinator::{CoreSet, distinct};
 use crate::process::session::SessionId;
 
-/// Where the keys of a wait are. The number tells a cross-core wait from earlier waits of the same client.
+/// Where the keys of a wait are.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Scope {
     /// Its keys are in one slot.
     OneSlot,
     /// The wait on the core of its client, with the cores that have copies.
-    Home(u64, Vec<u16>),
+    Home(Vec<u16>),
     /// A copy, which only keeps the client's place at the keys.
-    Copy(u64),
+    Copy,
 }
 
 /// The low bits of a serial number, which name a core. The others last for 140 years.
@@ -43,7 +43,7 @@ pub struct Blocked {
     pub(super) args: Vec<Bytes>,
     pub(super) scope: Scope,
     /// Set if any of the cores of a cross-core wait may end it.
-    claim: Option<WaitClaim>,
+    pub(super) claim: Option<WaitClaim>,
     /// The slot of its keys, unless it is a cross-core wait.
     pub(super) slot: Slot,
     /// The keys it waits for; none if it is a RESTORE whose payload is being decoded.
@@ -60,8 +60,9 @@ pub struct Blocked {
     pub(super) bytes: usize,
     /// How often in a row it has come to a core that could not keep it.
     pub(super) hops: u8,
-    /// Its place among the waits of the process, which it keeps on any core; 0 until it has one.
-    serial: u64,
+    /// Its place among the waits of the process, which it keeps on any core; 0 until it has one. It also tells the
+    /// copies of a wait from those of earlier waits of its client.
+    pub(super) serial: u64,
 }
 
 /// All blocked commands of a core.
@@ -83,8 +84,6 @@ pub struct BlockedClients {
     awaited_version: usize,
     /// Cross-core waits that a pause or a migration kept from running again.
     postponed: Vec<SessionId>,
-    /// The number of the last cross-core wait of a client of this core.
-    last_cross_core: u64,
     /// The time of the last serial number.
     last_us: u64,
     core: u16,
@@ -120,23 +119,9 @@ impl Blocked {
         }
     }
 
-    /// Makes this the cross-core wait with this `number` on the core of its client. `cores` have it or a copy.
-    pub fn at_home(self, number: u64, cores: Vec<u16>) -> Blocked {
-        Blocked { scope: Scope::Home(number, cores), ..self }
-    }
-
-    /// Makes this a copy of the cross-core wait with this `number`.
-    pub fn into_copy(self, number: u64) -> Blocked {
-        Blocked { scope: Scope::Copy(number), deadline_ms: None, ..self }
-    }
-
-    /// Gives it what a cross-core wait shares with its copies.
-    pub fn sharing(self, serial: u64, claim: Option<WaitClaim>) -> Blocked {
-        Blocked { serial, claim, ..self }
-    }
-
-    pub fn serial(&self) -> u64 {
-        self.serial
+    /// The cores that have a cross-core wait or a copy of it. A copy does not know them.
+    pub fn cores(&self) -> &[u16] {
+        if let Scope::Home(cores) = &self.scope { cores } else { &[] }
     }
 
     pub fn claim(&self) -> Option<&WaitClaim> {
@@ -260,7 +245,7 @@ impl Blocked {
 
     /// Whether it is the copy of a wait on another core.
     pub fn is_copy(&self) -> bool {
-        matches!(self.scope, Scope::Copy(_))
+        self.scope == Scope::Copy
     }
 
     /// The payload of a RESTORE that waits until it is decoded (`blocking::restore_offload`).
@@ -294,7 +279,7 @@ impl BlockedClients {
     }
 
     /// The serial number for a wait that begins now: the time, so that those of all cores can be compared, and the core.
-    pub fn new_serial(&mut self) -> u64 {
+    fn new_serial(&mut self) -> u64 {
         static START: LazyLock<Instant> = LazyLock::new(Instant::now);
         self.last_us = (START.elapsed().as_micros() as u64).max(self.last_us + 1);
         self.last_us << CORE_BITS | u64::from(self.core)
@@ -320,16 +305,6 @@ impl BlockedClients {
         self.queues.count_keys(|want| want.needs_key)
     }
 
-    /// The number of the cross-core wait of a client of this core, and the cores that have it or a copy. If the client
-    /// has none, this is a new number without cores.
-    pub fn cross_core_wait(&mut self, session: SessionId) -> (u64, &[u16]) {
-        if let Some(Blocked { scope: Scope::Home(number, cores), .. }) = self.sessions.get(&session) {
-            return (*number, cores);
-        }
-        self.last_cross_core += 1;
-        (self.last_cross_core, &[])
-    }
-
     /// Whether a client is blocked here on keys, which may never be written. A RESTORE is not: its wait ends by itself.
     pub fn can_unblock(&self, session: SessionId) -> bool {
         self.get(session)
@@ -341,20 +316,25 @@ impl BlockedClients {
         self.sessions.keys().copied().filter(|session| self.can_unblock(*session)).collect()
     }
 
-    /// Adds a cross-core wait or its copy. If it was here already, it keeps its timeout and its place.
-    pub fn add_cross_core(&mut self, session: SessionId, mut blocked: Blocked) {
-        let is_same = |old: &&mut Blocked| !blocked.is_copy() || old.scope == blocked.scope;
-        if let Some(old) = self.sessions.get_mut(&session).filter(is_same) {
-            (blocked.deadline_ms, blocked.serial) = (old.deadline_ms, old.serial);
+    /// Adds the cross-core wait of a client of this core, whose keys have these `owners`. If the client waits already, it
+    /// keeps its place, its timeout and its claim.
+    pub fn add_home(&mut self, mut wait: Blocked, owners: &[u16]) -> &Blocked {
+        let (session, mut cores) = (wait.context.session, vec![self.core]);
+        if let Some(Blocked { scope: Scope::Home(earlier), serial, deadline_ms, claim, .. }) =
+            self.remove(session)
+        {
+            (cores, wait.serial, wait.deadline_ms, wait.claim) = (earlier, serial, deadline_ms, claim);
         }
-        self.add(session, blocked);
+        wait.scope = Scope::Home(distinct(cores.iter().chain(owners).copied()).to_vec());
+        self.add(session, wait);
+        &self.sessions[&session]
     }
 
-    /// Has a wait that searches its keys wait for `keys` on this core. `copy` is a copy of it.
-    pub(super) fn extend_search(&mut self, session: SessionId, copy: &Blocked, keys: Vec<Bytes>) {
-        let is_here = self.get(session).is_some_and(Blocked::is_searching);
-        let wait = is_here.then(|| self.remove(session)).flatten().unwrap_or_else(|| copy.copied());
-        self.add(session, Blocked { keys, ..wait });
+    /// Puts a cross-core wait into the queues of `keys` on this core, and of no others.
+    pub fn set_keys(&mut self, wait: &Blocked, keys: Vec<Bytes>) {
+        let own = self.remove(wait.context.session).filter(|own| own.serial == wait.serial);
+        let own = own.unwrap_or_else(|| Blocked { scope: Scope::Copy, deadline_ms: None, ..wait.copied() });
+        self.add(wait.context.session, Blocked { keys, ..own });
     }
 
     /// Changes when a wait times out.
@@ -369,9 +349,9 @@ impl BlockedClients {
         self.due.push_back((session, None));
     }
 
-    /// Removes the copy of the wait with this number, if it is still here.
-    pub fn remove_copy(&mut self, session: SessionId, number: u64) {
-        if self.get(session).is_some_and(|blocked| blocked.scope == Scope::Copy(number)) {
+    /// Removes the copy of the wait with this serial number, if it is still here.
+    pub fn remove_copy(&mut self, session: SessionId, serial: u64) {
+        if self.get(session).is_some_and(|blocked| blocked.is_copy() && blocked.serial == serial) {
             self.remove(session);
         }
     }

@@ -30,6 +30,18 @@ fn take_due(blocked: &mut BlockedClients) -> Vec<u32> {
     std::iter::from_fn(|| blocked.next_due().and_then(|_| blocked.take_due())).map(|due| due.index).collect()
 }
 
+fn wait_of(session: SessionId, key: &'static str, deadline_ms: Option<u64>) -> Blocked {
+    let mut wait = wait("blpop", &[key], deadline_ms);
+    wait.context.session = session;
+    wait
+}
+
+fn add_copy(blocked: &mut BlockedClients, session: SessionId, key: &'static str, serial: u64) {
+    let mut wait = wait_of(session, key, None);
+    wait.serial = serial;
+    blocked.set_keys(&wait, vec![key.into()]);
+}
+
 #[test]
 fn keys_are_served_as_they_were_written_and_clients_as_they_blocked() {
     let mut blocked = BlockedClients::default();
@@ -54,11 +66,9 @@ fn a_command_runs_again_only_for_its_own_type() {
 #[test]
 fn a_cross_core_wait_that_blocks_again_keeps_its_place_and_its_timeout() {
     let mut blocked = BlockedClients::default();
-    let number = blocked.cross_core_wait(session(1)).0;
-    blocked.add_cross_core(session(1), wait("blpop", &["a"], Some(100)).at_home(number, vec![0, 1]));
+    blocked.add_home(wait_of(session(1), "a", Some(100)), &[1]);
     blocked.add(session(2), wait("blpop", &["a"], None));
-    assert_eq!(blocked.cross_core_wait(session(1)), (number, &[0, 1][..]));
-    blocked.add_cross_core(session(1), wait("blpop", &["a"], Some(900)).at_home(number, vec![0, 1]));
+    assert_eq!(blocked.add_home(wait_of(session(1), "a", Some(900)), &[2]).cores(), [0, 1, 2]);
     blocked.written(&"a".into());
     assert_eq!(take_due(&mut blocked), [1, 2]);
     assert_eq!((blocked.timed_out(99), blocked.timed_out(100)), (vec![], vec![session(1)]));
@@ -67,7 +77,7 @@ fn a_cross_core_wait_that_blocks_again_keeps_its_place_and_its_timeout() {
 #[test]
 fn the_end_of_an_earlier_wait_leaves_the_copy_of_a_later_one() {
     let mut blocked = BlockedClients::default();
-    blocked.add_cross_core(session(1), wait("blpop", &["a"], None).into_copy(2));
+    add_copy(&mut blocked, session(1), "a", 2);
     assert!(!blocked.can_unblock(session(1)), "only the core of its client ends it");
     blocked.remove_copy(session(1), 1);
     assert!(!blocked.is_empty());
@@ -80,7 +90,7 @@ fn a_command_blocks_in_place_of_the_copy_of_an_earlier_wait() {
     let mut core = Core::for_test();
     let (client, writer) = (core.connect(), core.connect());
     let session = core.clients.session_at(client);
-    core.blocked.add_cross_core(session, wait("blpop", &["earlier"], None).into_copy(1));
+    add_copy(&mut core.blocked, session, "earlier", 1);
     assert_eq!(core.request(client, "BLPOP a 0"), "");
     core.blocked.remove_copy(session, 1);
     assert_eq!(core.request(writer, "RPUSH a x"), ":1");

@@ -3,7 +3,6 @@
 use commands::Error;
 use resp::Reply;
 
-use crate::blocking::clients::Scope;
 use crate::blocking::{Blocked, WaitClaim};
 use crate::client::Clients;
 use crate::client::connection::Client;
@@ -111,16 +110,11 @@ pub fn finish_blocked(core: &mut Core, session: SessionId, reply: &Reply, end: W
 
 /// Removes the blocked command of a client, and has its copies removed. A copy stays until its own wait ends.
 pub fn remove_blocked(core: &mut Core, session: SessionId) -> Option<Blocked> {
-    match &core.blocked.get(session)?.scope {
-        Scope::OneSlot => {}
-        Scope::Copy(_) => return None,
-        Scope::Home(number, copies) => {
-            core.blocked.get(session)?.claim().map(WaitClaim::take);
-            for core_index in copies {
-                core.mesh.send_in_order(*core_index, || Message::EndWait(session, *number));
-            }
-        }
-    }
+    let wait = core.blocked.get(session).filter(|wait| !wait.is_copy())?;
+    wait.claim().map(WaitClaim::take);
+    wait.cores()
+        .iter()
+        .for_each(|to| core.mesh.send_in_order(*to, || Message::EndWait(session, wait.serial)));
     core.blocked.remove(session)
 }
 

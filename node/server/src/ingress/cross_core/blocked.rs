@@ -13,7 +13,7 @@ use crate::blocking::{Blocked, WaitClaim, WaitResult, finish_blocked};
 use crate::client::permissions::permit_session;
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
-use crate::coordinator::{Miss, distinct};
+use crate::coordinator::Miss;
 use crate::core::Core;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate};
@@ -27,31 +27,19 @@ pub(super) fn block_across_cores(core: &mut Core, request: Request<'_>, block: &
     let Request { command, words, proto, context } = request;
     let (session, keys): (_, Words<'_>) = (context.session, block.keys.iter().map(|key| &key[..]).collect());
     let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
-    let (number, serial, claim, earlier) = core.visit_core(session.core, |home| {
-        let claim = home.blocked.get(session).and_then(Blocked::claim).cloned();
-        let serial = home.blocked.get(session).map(Blocked::serial);
-        let serial = serial.unwrap_or_else(|| home.blocked.new_serial());
-        let (number, cores) = home.blocked.cross_core_wait(session);
-        (number, serial, claim, Parcel::new(|| cores.to_vec()))
+    let wait = core.visit_core(session.core, |home| {
+        let block = Block { keys: Vec::new(), resume: block.resume.as_ref().map(copies), ..*block };
+        let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context);
+        let wait = home.blocked.add_home(wait, &owners);
+        wait.claim().into_iter().for_each(WaitClaim::settle);
+        Parcel::new(|| wait.copied())
     });
-    claim.iter().for_each(WaitClaim::settle);
-
-    let cores = distinct(owners.iter().copied().chain(earlier.open()).chain([session.core]));
+    let (wait, mut cores) = (wait.open(), core.claimed_cores());
     // A core that has lost its keys runs the wait again by itself.
-    let mut held = cores.clone();
-    held.retain(|core_index| *core_index == session.core || core.coordinator.has_claimed(*core_index));
-    core.visit_cores(&held, |core| {
-        let is_home = core.env.index() == session.core;
+    cores.retain(|one| wait.cores().contains(one));
+    core.visit_cores(&cores, |core| {
         let own = keys.iter().zip(&owners).filter(|(_, owner)| **owner == core.env.index());
-        let block = Block {
-            keys: copies(own.map(|(key, _)| key)),
-            deadline_ms: block.deadline_ms.filter(|_| is_home),
-            resume: block.resume.as_ref().map(copies),
-        };
-        let wait = Blocked::new(command, copies(words), Slot::ZERO, block, proto, context)
-            .sharing(serial, claim.clone());
-        let wait = if is_home { wait.at_home(number, cores.to_vec()) } else { wait.into_copy(number) };
-        core.blocked.add_cross_core(session, wait);
+        core.blocked.set_keys(&wait, copies(own.map(|(key, _)| key)));
         core.update_event_recording();
     });
     Ok(())
