@@ -25,6 +25,9 @@ const DELAY_NS: u64 = 1_000_000;
 /// The same while nothing else happens.
 const DELAY_QUIET: Duration = Duration::from_micros(500);
 
+/// The same for the replies before that of EXEC, which tell a client nothing.
+const DELAY_OF_QUEUED: Duration = Duration::from_millis(10);
+
 /// Replies of more bytes are not delayed.
 const DELAY_BYTES: usize = 16 * 1024;
 
@@ -68,6 +71,8 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
 pub struct Flusher {
     /// Clients whose replies wait for the replies of siblings to the same pipeline, and since when.
     delayed: VecDeque<(u32, TscInstant)>,
+    /// The same for those that have only the replies before that of an EXEC.
+    before_exec: VecDeque<(u32, TscInstant)>,
     /// Closed clients. They are freed last: that can run commands, whose replies have no marks yet.
     closed: BTreeSet<u32>,
 }
@@ -87,12 +92,17 @@ impl Flusher {
         // Clients may have been queued meanwhile.
         queue.append(&mut core.clients.flush_queue);
         core.clients.flush_queue = queue;
-        while let Some(&(index, since)) = self.delayed.front()
-            && (is_quiet || since.elapsed_ns() >= DELAY_NS)
-        {
-            self.delayed.pop_front();
-            if let Some(client) = core.clients.get_mut(index) {
-                client.send_or_hold(&mut core.held_replies, ring, now_ms);
+        let limits_ns = [if is_quiet { 0 } else { DELAY_NS }, DELAY_OF_QUEUED.as_nanos() as u64];
+        for (delayed, limit_ns) in [&mut self.delayed, &mut self.before_exec].into_iter().zip(limits_ns) {
+            while let Some(&(index, since)) = delayed.front() {
+                // A client that has got its replies meanwhile must not wake this core again.
+                if let Some(client) = core.clients.get_mut(index).filter(|client| client.has_to_send()) {
+                    if since.elapsed_ns() < limit_ns {
+                        break;
+                    }
+                    client.send_or_hold(&mut core.held_replies, ring, now_ms);
+                }
+                delayed.pop_front();
             }
         }
         flush_mesh(core, ring);
@@ -103,7 +113,11 @@ impl Flusher {
 
     /// The longest time that the core may sleep. Delayed replies are sent after an iteration in which nothing arrived.
     pub fn longest_sleep(&self) -> Duration {
-        if self.delayed.is_empty() { Duration::MAX } else { DELAY_QUIET }
+        match () {
+            () if !self.delayed.is_empty() => DELAY_QUIET,
+            () if !self.before_exec.is_empty() => DELAY_OF_QUEUED,
+            () => Duration::MAX,
+        }
     }
 
     #[inline]
@@ -124,7 +138,9 @@ impl Flusher {
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {
             if client.has_to_send() {
-                self.delayed.push_back((index, start));
+                let is_before_exec = client.ready().as_plain().is_some_and(opens_transaction);
+                if is_before_exec { &mut self.before_exec } else { &mut self.delayed }
+                    .push_back((index, start));
             }
             return;
         }
@@ -174,6 +190,13 @@ impl Clients {
     pub fn end_tls_sessions(&mut self) {
         self.table.iter_mut().filter(|client| client.endpoint.secure.is_some()).for_each(Client::shut);
     }
+}
+
+/// Whether `replies` are those of MULTI and of queued commands, and nothing else.
+fn opens_transaction(replies: &[u8]) -> bool {
+    const QUEUED: &[u8] = b"+QUEUED\r\n";
+    let rest = replies.strip_prefix(b"+OK\r\n").filter(|rest| !rest.is_empty());
+    rest.is_some_and(|rest| rest.chunks(QUEUED.len()).all(|reply| reply == QUEUED))
 }
 
 /// Gives back the held replies that may leave now.
