@@ -59,7 +59,7 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
 const NOTICES_MAX: usize = 1 << 20;
 
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
-const NEW_BUFFER: usize = 4096;
+const NEW_BUFFER: usize = 1024;
 
 /// What the mesh must know about the messages that it carries. They are defined above all subjects that send them.
 pub trait Payload {
@@ -168,20 +168,12 @@ impl<M: Payload> PeerQueue<M> {
     }
 
     /// Moves collected messages into the queue, the replies only `with_replies`. Returns whether any message was sent.
-    fn flush(
-        &mut self,
-        sender: CoreBits,
-        pieces: u64,
-        spare: &mut Vec<Vec<u8>>,
-        unsent: &mut Unsent,
-        with_replies: bool,
-    ) -> bool {
-        let mut fresh = || spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
+    fn flush(&mut self, sender: CoreBits, pieces: u64, unsent: &mut Unsent, with_replies: bool) -> bool {
         if !self.requests.is_empty() {
-            self.backlog.push_back(SizedMessage::requests(std::mem::replace(&mut self.requests, fresh())));
+            self.backlog.push_back(SizedMessage::requests(std::mem::take(&mut self.requests)));
         }
         if with_replies && !self.replies.is_empty() {
-            self.backlog.push_back(SizedMessage::replies(std::mem::replace(&mut self.replies, fresh())));
+            self.backlog.push_back(SizedMessage::replies(std::mem::take(&mut self.replies)));
         }
         while let Some(message) = self.backlog.pop_front() {
             let (bytes, of_notice, of_handover) =
@@ -296,22 +288,37 @@ impl<M: Payload> Mesh<M> {
         present.into_iter()
     }
 
+    /// A sibling has a buffer only while it gets frames: the last one that was used, which is still in the CPU cache.
+    #[inline]
+    fn buffer(
+        &mut self,
+        core: u16,
+        choose: impl FnOnce(&mut PeerQueue<M>) -> &mut Vec<u8>,
+    ) -> Option<&mut Vec<u8>> {
+        self.addressed |= bit_of(usize::from(core));
+        let buffer = choose(self.peers.get_mut(usize::from(core))?.as_mut()?);
+        if buffer.capacity() == 0 {
+            *buffer = self.spare.pop().unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER));
+        }
+        Some(buffer)
+    }
+
     /// The buffer for request frames to `core`.
     pub fn requests(&mut self, core: u16) -> Option<&mut Vec<u8>> {
-        Some(&mut self.address(core)?.requests)
+        self.buffer(core, |peer| &mut peer.requests)
     }
 
     /// The buffer for reply frames to `core`. Frames that must not overtake replies go here, too.
     pub fn replies(&mut self, core: u16) -> Option<&mut Vec<u8>> {
-        Some(&mut self.address(core)?.replies)
+        self.buffer(core, |peer| &mut peer.replies)
     }
 
     /// Sends a command's reply to the core that holds the client's connection.
     #[inline]
     pub fn reply(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
-        let Some(peer) = self.address(session.core) else { return };
-        frame::begin_reply(&mut peer.replies, session, reply_seq, reply.len());
-        reply.copy_to(&mut peer.replies);
+        let Some(replies) = self.replies(session.core) else { return };
+        frame::begin_reply(replies, session, reply_seq, reply.len());
+        reply.copy_to(replies);
     }
 
     /// Sends a message to every sibling.
@@ -393,13 +400,7 @@ impl<M: Payload> Mesh<M> {
             if peer.backlog.is_empty() && peer.requests.is_empty() {
                 continue;
             }
-            peer.has_sent = peer.flush(
-                self.own,
-                self.gates.queued_for(core as u16),
-                &mut self.spare,
-                &mut self.unsent,
-                false,
-            );
+            peer.has_sent = peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, false);
         }
     }
 
@@ -471,7 +472,7 @@ impl<M: Payload> Mesh<M> {
 
     /// Keeps an empty frame buffer for reuse.
     pub fn recycle(&mut self, mut buffer: Vec<u8>) {
-        const KEEP: usize = 8;
+        const KEEP: usize = 16;
         const KEEP_BYTES: usize = 256 * 1024;
         if self.spare.len() < KEEP && buffer.capacity() <= KEEP_BYTES {
             buffer.clear();
@@ -481,7 +482,7 @@ impl<M: Payload> Mesh<M> {
 
     /// Frees the unused buffers that a burst has enlarged.
     pub fn free_large_buffers(&mut self) {
-        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
+        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 16 * NEW_BUFFER;
         self.spare.retain(|buffer| !is_large(buffer));
         let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);
         in_use.filter(|buffer| is_large(buffer)).for_each(|buffer| *buffer = Vec::new());
@@ -501,13 +502,8 @@ impl<M: Payload> Mesh<M> {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(
-                self.own,
-                self.gates.queued_for(core as u16),
-                &mut self.spare,
-                &mut self.unsent,
-                true,
-            ) && let Some(ring_fd) = peer.waker.claim_wake_up()
+            if peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, true)
+                && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);
             }
