@@ -62,6 +62,18 @@ fn a_connection_keeps_its_state_and_needs_no_hop_after_its_move() {
 }
 
 #[test]
+fn connections_whose_scripts_take_turns_gather_on_one_core() {
+    let server = server();
+    let (mut clients, mut observer) = ([0, 1].map(|core| server.client_on(core)), server.client());
+    wait_until("one has moved", || {
+        for client in &mut clients {
+            (0..20).for_each(|_| expect(client, r#"EVAL "return redis.call('INCR', ARGV[1])" 2 a b c"#, ":"));
+        }
+        moves(&mut observer) == 1
+    });
+}
+
+#[test]
 fn a_connection_that_others_know_by_its_place_stays() {
     let server = server();
     let [mut tracker, mut target, mut watcher] = [(); 3].map(|()| server.client_on(0));

@@ -35,7 +35,6 @@ use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::handlers::client::apply_missed_kills;
 use crate::client::transaction::{Queued, exec_abort_for};
-use crate::cluster_node::route::KeySlots;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::core::Core;
 use crate::exec::admission::check_client;
@@ -155,11 +154,7 @@ impl Core {
                 count_way(&mut self.telemetry, client, self.env.index())
             }
             Place::Sibling { core, .. } => count_way(&mut self.telemetry, client, core),
-            Place::AnyCore => {
-                if let KeySlots::In(slot) = keys {
-                    client.vote(self.cluster.serving_sibling(slot).unwrap_or(self.env.index()));
-                }
-            }
+            Place::AnyCore => ingress::vote(self, client, command, args, keys),
             Place::Here(_) => {}
         }
         match (place, command.run) {

@@ -167,6 +167,18 @@ pub fn run_request(
     Next::Done(outcome)
 }
 
+/// Draws the connection of a request that may use any core to where it costs least (`client::affinity`).
+pub fn vote(core: &Core, client: &mut Client, command: CommandRef, args: &Args<'_>, keys: KeySlots) {
+    if let KeySlots::In(slot) = keys {
+        client.vote(core.cluster.serving_sibling(slot).unwrap_or(core.env.index()));
+    } else if command.is_script()
+        && core.scripting.keys_of(core.env.config(), command, args) == ScriptKeys::Unknown
+    {
+        // Such scripts take turns anyway. On one core they share a turn, and the writes to the logs after it.
+        client.vote(core.env.process().core_count() as u16 - 1);
+    }
+}
+
 /// Whether a request looks for clients on all cores.
 fn is_census(client: &Client, command: CommandRef) -> bool {
     use ServerCommand::{ClientKill, ClientList, ClientTracking, ClientUnblock};
