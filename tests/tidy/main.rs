@@ -27,9 +27,11 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/scripting", &["base", "resp", "store"]),
     ("node/runtime", &["base", "store"]),
     ("node/config", &["base", "resp", "commands", "acl", "cluster"]),
+    ("node/tls", &["resp", "runtime", "config"]),
     (
         "node/server",
         &[
+            "tls",
             "base",
             "resp",
             "aof",
@@ -84,6 +86,7 @@ const OWN: &[&str] = &[
     "scripting",
     "runtime",
     "config",
+    "tls",
     "server",
     "version",
     "private",

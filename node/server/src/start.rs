@@ -33,7 +33,7 @@ use crate::process::{
     settings, supervisor, users,
 };
 use crate::storage::folders::{self, cluster_state, resize};
-use crate::{mesh, replication, shutdown, storage, tls};
+use crate::{mesh, replication, shutdown, storage};
 
 /// Runs the process until it shuts down.
 ///

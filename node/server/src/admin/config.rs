@@ -15,14 +15,14 @@ use resp::parse_integer;
 use runtime::log::{notice, warning};
 
 use crate::client::call::Call;
-use crate::client::handlers::acl::set_default_password;
+use crate::connections::handlers::acl::set_default_password;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::Process;
 use crate::process::env::Env;
 use crate::process::settings::nth_port;
 use crate::storage::{Aof, folders};
-use crate::{process, storage, tls};
+use crate::{process, storage};
 
 /// CONFIG GET pattern [pattern ...]
 pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {

@@ -13,10 +13,12 @@ pub mod command;
 pub mod config;
 pub mod debug;
 pub mod help;
+pub mod hotkeys;
 pub mod info;
 pub mod memory;
 pub mod modules;
 pub mod report;
 pub mod server;
+pub mod slot_stats;
 #[cfg(test)]
 mod tests;

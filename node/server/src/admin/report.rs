@@ -12,20 +12,20 @@ use store::DbIndex;
 
 use crate::admin::info::Info;
 use crate::admin::info::memory::Memory;
-use crate::admin::memory;
+use crate::admin::slot_stats::hot_keys;
+use crate::admin::{memory, slot_stats};
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::handlers::acl::{log_entries, write_log};
-use crate::client::handlers::client;
+use crate::connections::handlers::acl::{log_entries, write_log};
+use crate::connections::handlers::client;
 use crate::core::Core;
-use crate::keyspace::debug::digest::{self, Digests};
+use crate::keyspace::digest::{self, Digests};
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
 use crate::telemetry::latency::Latency;
-use crate::telemetry::slot_stats::handlers::hot_keys;
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::telemetry::{Fields, commandlog, latency, slot_stats};
+use crate::telemetry::{Fields, commandlog, latency};
 
 /// What one core reports for a command.
 pub enum CoreReport {
@@ -36,7 +36,7 @@ pub enum CoreReport {
     /// For CLIENT LIST: client IDs and lines.
     Clients(Vec<(u64, String)>),
     /// For CLUSTER SLOT-STATS.
-    Slots(Vec<slot_stats::handlers::Row>),
+    Slots(Vec<slot_stats::Row>),
     /// For COMMANDLOG GET and SLOWLOG GET.
     CommandLog(Vec<Entry>),
     /// For ACL LOG.
@@ -94,7 +94,7 @@ impl CoreReport {
         Ok(match command {
             ServerCommand::AclLog => CoreReport::AclLog(log_entries(core, args)?),
             ServerCommand::ClientList => CoreReport::Clients(client::lines(core, client, args)?),
-            ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::handlers::collect(core, args)?),
+            ServerCommand::ClusterSlotStats => CoreReport::Slots(slot_stats::collect(core, args)?),
             ServerCommand::Debug => CoreReport::Digests(digest::digests(&core.data, db, args)),
             ServerCommand::FunctionStats => CoreReport::Functions(Functions::collect(core)?),
             ServerCommand::HotkeysGet => CoreReport::HotKeys(hot_keys(core)),
@@ -121,7 +121,7 @@ impl CoreReport {
             (CoreReport::Info(own), CoreReport::Info(other)) => own.merge(other),
             (CoreReport::Memory(own), CoreReport::Memory(other)) => own.merge(other),
             (CoreReport::Clients(own), CoreReport::Clients(other)) => own.extend(other),
-            (CoreReport::Slots(own), CoreReport::Slots(other)) => slot_stats::handlers::merge(own, other),
+            (CoreReport::Slots(own), CoreReport::Slots(other)) => slot_stats::merge(own, other),
             (CoreReport::CommandLog(own), CoreReport::CommandLog(other)) => own.extend(other),
             (CoreReport::AclLog(own), CoreReport::AclLog(other)) => own.extend(other),
             (CoreReport::Latency(own), CoreReport::Latency(other)) => own.merge(other),
@@ -153,7 +153,7 @@ impl CoreReport {
             }
             CoreReport::Memory(fields) => reply.verbatim("txt", &memory::doctor_report(fields)),
             CoreReport::Clients(lines) => client::write_list(lines, reply),
-            CoreReport::Slots(rows) => slot_stats::handlers::write(rows, &core.env, args, reply)?,
+            CoreReport::Slots(rows) => slot_stats::write(rows, &core.env, args, reply)?,
             CoreReport::CommandLog(entries) => commandlog::handlers::write(
                 entries,
                 commandlog::handlers::max(&core.telemetry, command, args)?,

@@ -23,9 +23,9 @@ use crate::command::Demand;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::exec::admission;
-use crate::keyspace::{in_database, key_exists};
 use crate::mesh::Mesh;
 use crate::process::session::SessionId;
+use crate::writes::{in_database, key_exists};
 
 const SEARCHING: u8 = 0;
 const WAITING: u8 = 1;

@@ -17,9 +17,9 @@ use store::{EntryRef, Type};
 use crate::blocking::WaitClaim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route::serving_core;
 use crate::coordinator::{CoreSet, distinct};
 use crate::process::session::SessionId;
+use crate::route::serving_core;
 
 /// Where the keys of a wait are.
 #[derive(Clone, PartialEq, Eq)]

@@ -11,10 +11,10 @@ use commands::{Args, Origin, table};
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, SlotTransfer, offload_restore, unblock};
 use crate::client::reply_queue::ReplyEntry;
-use crate::cluster_node::route::{Route, RouteFlags, blocked_client_error, core_of_node};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
+use crate::route::{Route, RouteFlags, blocked_client_error, core_of_node};
 
 /// How often a wait is passed on in a row. The limit breaks a loop between cores that each take the other for the owner.
 const HOPS_MAX: u8 = 8;

@@ -19,10 +19,10 @@ use crate::blocking::serve::{as_sender_of, is_held_back};
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, BlockedClients, rerun_blocked};
 use crate::client::connection::Client;
-use crate::cluster_node::route::{self, Route, RouteFlags};
 use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::session::SessionId;
+use crate::route::{self, Route, RouteFlags};
 
 /// Interval between checks whether the value may be stored.
 const CHECK_INTERVAL: Duration = Duration::from_millis(1);

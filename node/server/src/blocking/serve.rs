@@ -10,14 +10,14 @@ use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, WaitResult, finish_blocked, offload_restore};
-use crate::client::log_clients::set_log_client;
-use crate::client::permissions::permit_session;
 use crate::client::postponed::Postponed;
 use crate::command::Demand;
+use crate::connections::log_clients::set_log_client;
+use crate::connections::permissions::permit_session;
 use crate::core::Core;
 use crate::exec::admission;
-use crate::keyspace::with_expired_keys;
 use crate::process::session::SessionId;
+use crate::writes::with_expired_keys;
 use crate::{migration, tracking};
 
 /// Keeps a command that has found nothing, after it ran for `spent_ns`. A blocked client whose command has run again

@@ -47,7 +47,7 @@ impl Client {
     }
 
     /// When bytes last went in either direction, unix ms.
-    pub(super) fn idle_since_ms(&self) -> u64 {
+    pub fn idle_since_ms(&self) -> u64 {
         self.activity.active_ms.max(self.activity.served_ms)
     }
 
@@ -78,7 +78,7 @@ impl Client {
 
     /// Whether its replies may tell of keys. Those of a monitoring tool, or of a replica in its handshake, do not.
     #[inline]
-    pub(super) fn has_used_keys(&self) -> bool {
+    pub fn has_used_keys(&self) -> bool {
         self.has_used(table::WRITE | table::READONLY | table::MAY_REPLICATE | table::PUBSUB)
     }
 
@@ -98,5 +98,10 @@ impl Client {
     #[inline]
     pub fn set_write_offset(&mut self, offset: u64) {
         self.activity.write_offset = offset;
+    }
+
+    /// Bytes received, bytes sent and commands run.
+    pub fn totals(&self) -> (u64, u64, u64) {
+        (self.activity.bytes_in, self.activity.bytes_out, self.activity.commands)
     }
 }

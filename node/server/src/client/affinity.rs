@@ -22,9 +22,10 @@ use crate::client::activity::Activity;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::client::options::Options;
-use crate::client::permissions::{self};
+use crate::client::permissions::AccessControl;
 use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
+use crate::connections::permissions;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -70,6 +71,16 @@ impl Default for Moves {
             surplus: 0,
         }
     }
+}
+
+/// What has become of a connection that was to leave.
+pub enum Departure {
+    /// Its move has not begun: the ring still has it, or it is gone.
+    None,
+    /// It stays, and its move must be ended.
+    CalledOff,
+    /// It must be sent to its new core. It holds so many bytes.
+    Left(Box<MovingClient>, isize),
 }
 
 /// A connection on its way to another core.
@@ -186,39 +197,71 @@ impl Clients {
         env.process().client_moves().set_clients(env.index(), self.count());
         self.moves.surplus = if busy_share > OVERLOADED_SHARE { self.count().div_ceil(16) } else { 0 };
     }
-}
 
-/// Stops receiving from the connections that leave, and sends those that the ring has let go of. The messages of the
-/// siblings must just have been handled, so that a CLIENT LIST or CLIENT KILL among them has seen these connections.
-pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
-    core.clients.keep_promises(ring);
-    for (session, core_index) in mem::take(&mut core.clients.moves.leaving) {
-        let Core { env, telemetry, mesh, clients, .. } = core;
-        let Some(mut client) = clients.take(session) else { continue };
+    /// The connections that leave, with their new cores. Each must be passed to [`Clients::try_to_leave`].
+    pub fn take_leaving(&mut self) -> Vec<(SessionId, u16)> {
+        mem::take(&mut self.moves.leaving)
+    }
+
+    /// Removes a connection that leaves for core `to`, once the ring has let go of it.
+    pub fn try_to_leave(
+        &mut self,
+        env: &Env,
+        ring: &mut ClientRing,
+        session: SessionId,
+        to: u16,
+    ) -> Departure {
+        let Some(mut client) = self.take(session) else { return Departure::None };
         if client.is_open() && client.endpoint.receiving {
             client.stop_receiving(ring);
-            clients.moves.leaving.push((session, core_index));
-            clients.put(client);
-        } else if env.process().client_moves().begin(core_index, env.bus_now())
+            self.moves.leaving.push((session, to));
+            self.put(client);
+            Departure::None
+        } else if env.process().client_moves().begin(to, env.bus_now())
             && client.is_open()
             && !client.affinity.is_pinned
         {
             probe::mark(Mark::ClientMoves);
-            telemetry.count_moved_client();
-            clients.recv_rearm.retain(|index| *index != session.index);
-            clients.remove(&mut client);
-            mesh.send(core_index, client.into_moving().into_message());
+            self.recv_rearm.retain(|index| *index != session.index);
+            self.remove(&mut client);
+            client.into_moving().depart()
         } else {
             client.wait = Wait::Nothing;
-            clients.put(client);
-            clients.queue_flush(session.index);
-            end_move(core);
+            self.put(client);
+            self.queue_flush(session.index);
+            Departure::CalledOff
+        }
+    }
+
+    /// Adds a connection from a sibling, unless its user has been deleted.
+    pub fn adopt(&mut self, env: &Env, access: &AccessControl, moving: MovingClient) {
+        let MovingClient {
+            socket,
+            listener,
+            addresses,
+            id,
+            login,
+            options,
+            activity,
+            affinity,
+            proto,
+            input,
+        } = moving;
+        if let Some(login) = access.login_as(login) {
+            let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
+            let mut client = Client::new(endpoint, login, env.now_ms());
+            (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
+            client.reply.proto = proto;
+            client.append_input(&input);
+            let index = self.table.insert(Box::new(client));
+            self.start_receiving(index);
+            self.queue_flush(index);
         }
     }
 }
 
 impl MovingClient {
-    fn into_message(self) -> SizedMessage<Message> {
+    fn depart(self) -> Departure {
         let Options { name, lib_name, lib_version, .. } = &self.options;
         let texts = [
             self.addresses.0.as_bytes(),
@@ -231,33 +274,6 @@ impl MovingClient {
         // Each was allocated as a copy, so a further copy has its size.
         let bytes: isize = texts.iter().map(|text| allocator::bytes_of(&text.to_vec())).sum();
         let (client, boxed) = allocator::measure_allocation(|| Box::new(self));
-        SizedMessage::with_size(Message::Client(client), bytes + boxed)
-    }
-}
-
-/// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
-pub fn adopt_client(core: &mut Core, moving: MovingClient) {
-    permissions::update_users(core);
-    let MovingClient { socket, listener, addresses, id, login, options, activity, affinity, proto, input } =
-        moving;
-    let Core { env, clients, access, .. } = core;
-    if let Some(login) = access.login_as(login) {
-        let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
-        let mut client = Client::new(endpoint, login, env.now_ms());
-        (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
-        client.reply.proto = proto;
-        client.append_input(&input);
-        let index = clients.table.insert(Box::new(client));
-        clients.start_receiving(index);
-        clients.queue_flush(index);
-    }
-    end_move(core);
-}
-
-fn end_move(core: &mut Core) {
-    let Core { env, mesh, .. } = core;
-    if env.process().client_moves().end() {
-        mesh.send_to_all(|| Message::RetryTransactions);
-        core.resume_paused();
+        Departure::Left(client, bytes + boxed)
     }
 }

@@ -5,10 +5,10 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use cluster::ClientTransport;
 use runtime::ring::{Op, Token};
 use socket2::SockRef;
+use tls::session::TlsSession;
 
 use crate::client::connection::Client;
 use crate::process::listeners::ListenerKind;
-use crate::tls::session::TlsSession;
 
 /// This core's end of a connection.
 pub(super) struct Endpoint {
@@ -48,7 +48,7 @@ impl Endpoint {
 
 impl Client {
     /// The descriptor, for the ring.
-    pub(super) fn fd(&self) -> RawFd {
+    pub fn fd(&self) -> RawFd {
         self.endpoint.descriptor.as_raw_fd()
     }
 
@@ -97,5 +97,10 @@ impl Client {
     #[inline]
     pub fn is_receiving_paused(&self) -> bool {
         self.endpoint.recv_paused
+    }
+
+    /// The same as [`Client::peer`] for this end.
+    pub fn local(&self) -> &str {
+        &self.endpoint.local
     }
 }

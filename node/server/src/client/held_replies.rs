@@ -154,7 +154,7 @@ impl HeldReplies {
 
     /// Holds the replies that this iteration has written for siblings, if they must wait.
     #[inline]
-    pub(super) fn hold_for_siblings(&mut self, mesh: &mut Mesh<impl Payload>) {
+    pub fn hold_for_siblings(&mut self, mesh: &mut Mesh<impl Payload>) {
         if self.passed.covers(&self.required) && self.batches.is_empty() {
             return;
         }
@@ -169,7 +169,7 @@ impl HeldReplies {
 
     /// Removes the batches that may leave now. Those of siblings go to `mesh`, and those of clients to `release`.
     #[inline]
-    pub(super) fn release(&mut self, mesh: &mut Mesh<impl Payload>, mut release: impl FnMut(u32, Reply)) {
+    pub fn release(&mut self, mesh: &mut Mesh<impl Payload>, mut release: impl FnMut(u32, Reply)) {
         if !std::mem::take(&mut self.has_advanced) {
             return;
         }
@@ -186,7 +186,7 @@ impl HeldReplies {
     }
 
     /// Calls `each` with the frames of each sibling that wait for `source`.
-    pub(super) fn each_of_siblings(&self, source: Source, mut each: impl FnMut(u16, &[u8])) {
+    pub fn each_of_siblings(&self, source: Source, mut each: impl FnMut(u16, &[u8])) {
         for (recipient, batches) in &self.batches {
             let Recipient::Sibling(core) = *recipient else { continue };
             let waiting =

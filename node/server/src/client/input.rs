@@ -227,6 +227,11 @@ impl Client {
     pub fn keep_input(&mut self, input: Box<Input>) {
         self.input = Some(input);
     }
+
+    /// The memory of its input buffer, in bytes.
+    pub fn input_memory(&self) -> usize {
+        self.input.as_ref().map_or(0, |input| input.memory())
+    }
 }
 
 #[cfg(test)]

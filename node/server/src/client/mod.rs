@@ -11,17 +11,16 @@
 //! All of them are in [`Clients`]:
 //!
 //! - `table`, `buffers`, `scheduling`: the connections by index, spare buffers, and when requests run.
-//! - `sockets`: their part of the event loop. `affinity`: their moves to other cores.
+//! - `socket`: the steps of the event loop. `affinity`: which of them move to other cores.
 //! - `held_replies`: replies that wait for the disk or for replicas.
 //! - `push`: messages that answer no request.
 //! - `permissions`, `subscriber_rules`: which commands a client may run.
 //! - `pause`, `postponed`: pauses, and the work that waits for their end.
 //! - `limits`: closing clients that are idle, slow or large.
-//! - `call`, `exec_context`, `log_clients`: on whose behalf a command runs.
-//! - `handlers`, `info`: CLIENT, ACL and the other commands about connections, and the fields of INFO.
+//! - `call`, `exec_context`: on whose behalf a command runs.
+//! - `handlers`: the commands that concern only their own connection.
 //!
-//! The subject calls upwards through three traits: [`details::ClientDetails`] for what higher subjects keep for a client,
-//! [`limits::ReplicaOutput`] for the replication stream, and [`sockets::ServeClients`] to have requests run.
+//! Work that needs higher subjects is in `connections`.
 
 mod activity;
 pub mod affinity;
@@ -34,10 +33,8 @@ pub mod exec_context;
 pub mod gather;
 pub mod handlers;
 pub mod held_replies;
-pub mod info;
 pub mod input;
 pub mod limits;
-pub mod log_clients;
 mod options;
 mod output;
 pub mod pause;
@@ -48,7 +45,7 @@ pub mod push;
 mod replies;
 pub mod reply_queue;
 mod scheduling;
-pub mod sockets;
+mod socket;
 pub mod subscriber_rules;
 mod table;
 pub mod task_channels;
@@ -63,6 +60,7 @@ use std::sync::Arc;
 
 use acl::User;
 use resp::Reply;
+use tls::session::TlsSession;
 
 use crate::client::affinity::Moves;
 use crate::client::connection::{Client, Role};
@@ -74,7 +72,6 @@ use crate::client::table::ClientTable;
 use crate::process::listen::addresses;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
-use crate::tls::session::TlsSession;
 
 /// The connections of a core, and what they share.
 pub struct Clients {
@@ -235,5 +232,16 @@ impl Clients {
         let empty = Reply::new(client.proto());
         self.give_buffer(std::mem::replace(&mut client.reply, empty).into_buffer());
         self.table.remove(client);
+    }
+
+    /// Keeps the arguments of a CLIENT KILL that could not see the client whose command is running.
+    pub fn note_missed_kill(&mut self, args: &[&[u8]]) {
+        self.missed_kills.push(args.iter().map(|word| word.to_vec()).collect());
+    }
+
+    /// Takes what [`Clients::note_missed_kill`] has kept.
+    #[inline]
+    pub fn next_missed_kill(&mut self) -> Option<Vec<Vec<u8>>> {
+        self.missed_kills.pop()
     }
 }

@@ -169,4 +169,19 @@ impl Client {
         self.options.reply_mode = ReplyMode::On;
         self.login = access.default_login();
     }
+
+    /// From CLIENT SETINFO.
+    pub fn lib_name(&self) -> &[u8] {
+        &self.options.lib_name
+    }
+
+    /// From CLIENT SETINFO.
+    pub fn lib_version(&self) -> &[u8] {
+        &self.options.lib_version
+    }
+
+    /// Whether it has sent CLIENT CAPA redirect.
+    pub fn takes_redirects(&self) -> bool {
+        self.options.redirects
+    }
 }

@@ -102,7 +102,7 @@ impl Client {
     }
 
     /// Takes back replies that were held.
-    pub(super) fn take_back(&mut self, replies: Reply) {
+    pub fn take_back(&mut self, replies: Reply) {
         let held = self.held.as_mut().expect("a client stays until its held replies are back");
         held.waiting -= replies.len();
         match held.released.is_empty() {
@@ -126,7 +126,7 @@ impl Client {
 
     /// Whether there is something to send: replies, or data of the TLS session itself.
     #[inline]
-    pub(super) fn has_to_send(&self) -> bool {
+    pub fn has_to_send(&self) -> bool {
         !self.ready().is_empty()
             || self.has_released_replies()
             || self.endpoint.secure.as_ref().is_some_and(|secure| secure.wants_send())
@@ -134,7 +134,7 @@ impl Client {
 
     /// Hands the first replies to the ring, unless an earlier send is in progress. The caller must have called
     /// [`Client::hold_replies`] since the last reply was written.
-    pub(super) fn start_send(&mut self, ring: &mut ClientRing, now_ms: u64) {
+    pub fn start_send(&mut self, ring: &mut ClientRing, now_ms: u64) {
         if self.sending.is_some() || !self.has_to_send() || self.is_closed() {
             return;
         }
@@ -167,7 +167,7 @@ impl Client {
 
     /// Frees a part of the replies of a closed client, if there are so many that freeing all at once would take long.
     /// Returns whether there are more.
-    pub(super) fn free_some_replies(&mut self, held: &mut HeldReplies) -> bool {
+    pub fn free_some_replies(&mut self, held: &mut HeldReplies) -> bool {
         for replies in held.cancel(self.index()) {
             probe::mark(Mark::HeldRepliesAreDropped);
             self.take_back(replies);
@@ -228,6 +228,11 @@ impl Client {
             return None;
         }
         self.sending.take().map(|s| s.into_buffer())
+    }
+
+    /// The number of bytes that the ring is sending.
+    pub fn sending_len(&self) -> usize {
+        self.sending.as_ref().map_or(0, |sending| sending.len())
     }
 }
 

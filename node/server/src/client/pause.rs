@@ -10,6 +10,8 @@
 use commands::table;
 use commands::table::Flags;
 
+use crate::telemetry::Fields;
+
 /// The flags of commands that may write keys. Scripts are included, because they need not declare that they write.
 pub const MAY_WRITE: Flags = table::WRITE | table::MAY_REPLICATE;
 
@@ -150,6 +152,21 @@ impl Pause {
                     PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
                     PauseScope::All => true,
                 }
+    }
+
+    /// The pause, with the names of Valkey.
+    pub fn add_fields(&self, now_ms: u64, fields: &mut Fields) {
+        let pause = self.strictest(now_ms);
+        let reason = pause.map_or("none", |(reason, ..)| match reason {
+            PauseReason::Client => "client_pause",
+            PauseReason::Failover | PauseReason::ProcessFailover => "failover_in_progress",
+            PauseReason::Shutdown => "shutdown_in_progress",
+        });
+        let actions =
+            pause.map_or("none", |(_, scope, _)| if scope == PauseScope::Writes { "write" } else { "all" });
+        fields.first("paused_reason", reason);
+        fields.first("paused_actions", actions);
+        fields.first("paused_timeout_milliseconds", pause.map_or(0, |(.., until_ms)| until_ms - now_ms));
     }
 }
 

@@ -36,7 +36,7 @@ impl Clients {
 
     /// Corrects that figure after a send to `client`. A buffer is at least half full when it has grown.
     #[inline]
-    pub(super) fn count_sent_pushes(&mut self, client: &mut Client) {
+    pub fn count_sent_pushes(&mut self, client: &mut Client) {
         let Pushed { own, shared } = client.pushed;
         if own + shared > 0 {
             client.pushed = Pushed { own: own.min(2 * client.unsent()), shared: shared.min(client.unsent()) };

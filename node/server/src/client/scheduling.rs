@@ -146,7 +146,7 @@ impl Client {
 
     /// A send or a receive has failed with `errno`. If the peer has closed without reading, the requests that have arrived
     /// still run, as far as they wait only for the cores: a single server would have run them before its first reply.
-    pub(super) fn socket_failed(&mut self, errno: i32) {
+    pub fn socket_failed(&mut self, errno: i32) {
         let is_due = self.has_reply_queue() || !matches!(self.wait, Wait::Blocked | Wait::Postponed);
         let has_requests = self.is_served() && self.has_input() && is_due && !self.waits_to_take();
         match errno {

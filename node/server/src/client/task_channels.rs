@@ -12,6 +12,7 @@ use std::time::Duration;
 use acl::User;
 use runtime::executor::{self, Stream};
 use runtime::ring::{ClientRing, Op};
+use tls::channel::Channel;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
@@ -20,7 +21,6 @@ use crate::client::permissions::Login;
 use crate::client::wait::Wait;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
-use crate::tls::channel::Channel;
 
 /// How often a task looks for a connection that it has been promised.
 const POLL: Duration = Duration::from_millis(1);
@@ -52,7 +52,7 @@ impl Clients {
     }
 
     /// Stops receiving from the promised connections, and hands over those that the ring has let go of.
-    pub(super) fn keep_promises(&mut self, ring: &mut ClientRing) {
+    pub fn keep_promises(&mut self, ring: &mut ClientRing) {
         for (session, promise) in std::mem::take(&mut self.moves.promised) {
             let Some(mut client) = self.take(session) else { continue };
             if !client.is_open() {

@@ -4,7 +4,7 @@ use resp::Reply;
 
 use crate::client::connection::Client;
 use crate::client::held_replies::Source;
-use crate::client::limits::close_idle_clients;
+use crate::connections::limits::{close_idle_clients, count_clients};
 use crate::core::Core;
 
 fn client(core: &mut Core, index: u32) -> &mut Client {

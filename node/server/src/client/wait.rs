@@ -34,7 +34,7 @@ impl Client {
 
     /// Whether it is blocked, postponed, or waits for a sibling.
     #[inline]
-    pub(super) fn is_waiting(&self) -> bool {
+    pub fn is_waiting(&self) -> bool {
         !matches!(self.wait, Wait::Nothing)
     }
 
@@ -106,7 +106,7 @@ impl Client {
     }
 
     /// Records CLIENT UNBLOCK if it waits for a sibling, which must be told. Returns whether it does.
-    pub(super) fn unblock_at_sibling(&mut self, with_error: bool) -> bool {
+    pub fn unblock_at_sibling(&mut self, with_error: bool) -> bool {
         if let Wait::Sibling { unblocked_with_error } = &mut self.wait {
             *unblocked_with_error = Some(with_error);
         }
@@ -142,5 +142,10 @@ impl Client {
     /// The same for a moment, for which it does not count as blocked.
     pub fn await_turn(&mut self) {
         self.wait = Wait::Turn;
+    }
+
+    /// Whether a pause holds it back, or it waits for the replicas of all cores.
+    pub fn counts_as_blocked(&self) -> bool {
+        self.wait == Wait::Postponed || self.awaits_replicas_of_process()
     }
 }

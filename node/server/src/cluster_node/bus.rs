@@ -26,12 +26,12 @@ use runtime::executor::Listener;
 use runtime::log::{verbose, warning};
 use rustls::ClientConfig;
 use socket2::SockRef;
+use tls::channel::Channel;
 
 use crate::cluster_node::ClusterNode;
 use crate::core::Core;
 use crate::process::settings;
 use crate::scheduler::Scheduler;
-use crate::tls::channel::Channel;
 
 /// Size of the read buffer. A heartbeat has 2 to 4 KiB.
 const READ_BYTES: usize = 16 * 1024;

@@ -11,14 +11,13 @@ use resp::{Reply, parse_integer};
 use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
-use crate::cluster_node::route;
 use crate::core::Core;
 use crate::migration::{Migration, await_other_holder, note_listed_keys};
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Wait, WaitKind};
 use crate::telemetry::Fields;
-use crate::{migration, replication};
+use crate::{migration, replication, route};
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;

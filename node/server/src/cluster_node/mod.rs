@@ -22,7 +22,6 @@ pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;
 mod quick_file;
-pub mod route;
 mod seeds;
 mod slots_reply;
 pub mod standalone;

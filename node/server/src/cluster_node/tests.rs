@@ -5,13 +5,13 @@ use std::fs;
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Owner};
 
-use super::route::{self, KeysPresent, Route, RouteFlags};
 use super::unsynced_file;
 use crate::cluster_node::maintenance::notify::notify_of_slot_moves;
 use crate::cluster_node::nodes_file::{save_nodes_conf, sync_nodes_conf, synced_nodes_conf};
 use crate::core::Core;
 use crate::core::testing::TestFolder;
 use crate::process::listeners::ListenerKind;
+use crate::route::{self, KeysPresent, Route, RouteFlags};
 
 /// The keys of a node that has none.
 struct NoKeys;

@@ -8,12 +8,12 @@ use base::probe::{self, Mark};
 use commands::ExpiredKeys;
 use smallvec::SmallVec;
 
-use crate::client::permissions::update_users;
+use crate::connections::permissions::update_users;
 use crate::coordinator::{Cores, Miss};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::eviction;
-use crate::keyspace::with_expired_keys;
+use crate::writes::with_expired_keys;
 
 /// How many milliseconds a coordinator waits for a busy core before it serves its other clients. The time doubles with each
 /// failure in a row, so that a core with many slow commands is held in the end.
@@ -95,8 +95,8 @@ fn place_among(cores: &[u16], core: u16) -> usize {
 
 /// Runs a job on siblings with the clock and the modes of this core.
 fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&mut Core) + Sync)) {
-    let (sender, now_ms, in_batch) = (core.env.index(), core.env.now_ms(), core.in_batch());
-    let (targets, replays) = (core.propagation_targets(), core.data.is_replaying());
+    let (sender, now_ms, in_batch) = (core.env.index(), core.env.now_ms(), core.propagation.in_batch());
+    let (targets, replays) = (core.propagation.targets(), core.data.is_replaying());
     let (process, state) = (core.env.process().clone(), &mut core.coordinator);
     assert!(cores.iter().all(|core| state.claim.contains(*core)), "a job goes only to claimed cores");
     let new =
@@ -137,13 +137,13 @@ fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&m
         }
         core.publish_journal();
         core.propagation.set_step(Some(step));
-        let own_targets = core.set_propagation_targets(targets);
+        let own_targets = core.propagation.set_targets(targets);
         if replays {
             with_expired_keys(core, ExpiredKeys::Keep, job)
         } else {
             job(core)
         }
-        core.set_propagation_targets(own_targets);
+        core.propagation.set_targets(own_targets);
         core.propagation.set_step(None);
     };
     match runner {

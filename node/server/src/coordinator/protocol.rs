@@ -125,7 +125,7 @@ impl Core {
         if !process.has_ingress() {
             return Ok(());
         }
-        if self.coordinator.in_transaction() || self.in_batch() || !has_siblings(self) {
+        if self.coordinator.in_transaction() || self.propagation.in_batch() || !has_siblings(self) {
             announce(self);
             return Ok(());
         }

@@ -16,11 +16,10 @@ use crate::cluster_node::nodes_file::{
 };
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::process::own_address;
-use crate::process::settings;
+use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-use crate::{blocking, cluster_node, keyspace, migration, pubsub, replication, storage};
+use crate::{blocking, cluster_node, keyspace, migration, pubsub, replication, storage, writes};
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
@@ -99,10 +98,10 @@ impl Core {
                 }) {
                     self.replication.break_process_history();
                 }
-                keyspace::delete_slots(self, &slots.into_iter().collect());
+                writes::delete_slots(self, &slots.into_iter().collect());
             }
             Effect::FlushData => {
-                keyspace::flush_all(self);
+                writes::flush_all(self);
                 self.replication.break_process_history();
             }
             Effect::PauseClients { until } if self.pause.is_for_failover(self.env.now_ms()) => {

@@ -5,6 +5,7 @@
 //! clients.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -12,12 +13,11 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 use store::Keyspace;
 
-use crate::client::limits;
-use crate::core::Core;
-use crate::keyspace::expiry::{expire, free};
+use crate::connections::limits;
+use crate::core::{Core, tls_reload};
 use crate::scheduler::INTERVAL;
-use crate::scheduler::idle_sleep::idle_sleep;
-use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tls, tracking};
+use crate::writes::expiry::{expire, free};
+use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tracking, writes};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -92,7 +92,7 @@ impl Core {
         self.run_cluster_timers();
         replication::abort_lost_full_sync(self);
         let is_loading = self.loading.is_loading();
-        tls::reload::reload_if_due(self, is_loading);
+        tls_reload::reload_if_due(self, is_loading);
         // A suspended script is half a transaction, which nothing may save or move.
         if !is_loading && !self.scripting.is_busy() {
             storage::save_if_due(self);
@@ -125,7 +125,7 @@ impl Core {
             if is_whole {
                 if let Some(since) = self.node.promoted_at() {
                     let importing = self.migration.importing_slots().collect();
-                    if keyspace::delete_unowned_keys(self, since, &importing) {
+                    if writes::delete_unowned_keys(self, since, &importing) {
                         self.node.forget_promotion();
                     }
                 }
@@ -144,4 +144,14 @@ impl Core {
             self.resume_paused();
         }
     }
+}
+
+/// Sleeps for `time`, or until [`Scheduler::wake_cron`](crate::scheduler::Scheduler::wake_cron).
+async fn idle_sleep(core: &RefCell<Core>, time: Duration) {
+    let until_ms = core.borrow().env.bus_now() + time.as_millis() as u64;
+    core.borrow_mut().scheduler.idle_sleep().set_end(until_ms);
+    let mut is_asleep = false;
+    let woken = poll_fn(|context| core.borrow_mut().scheduler.idle_sleep().poll(&mut is_asleep, context));
+    executor::with_timeout(time, woken).await;
+    core.borrow_mut().scheduler.idle_sleep().finish();
 }

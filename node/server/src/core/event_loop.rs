@@ -23,15 +23,14 @@ use runtime::log::warning;
 use runtime::ring::{ClientRing, Completion, Op, Wait};
 
 use crate::client::affinity;
-use crate::client::permissions;
-use crate::client::sockets::{self, Acceptor, Flusher};
 use crate::cluster_node::nodes_file::{finish_nodes_conf, synced_nodes_conf};
+use crate::connections::sockets::{self, Acceptor, Flusher};
+use crate::connections::{moves, permissions};
 use crate::core::Core;
 use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::{close_aof, commit_aof, finish_commit_sync};
-use crate::{coordinator, ingress, replication, search, shutdown};
-use crate::{prefetch, tracking};
+use crate::{coordinator, ingress, prefetch, replication, search, shutdown, tracking};
 
 /// Long work continues after this time at the latest, however busy the clients keep the core.
 const SLICE_INTERVAL_NS: u64 = 500_000;
@@ -121,7 +120,7 @@ impl EventLoop {
             core.scheduler.sibling_message();
         }
         if core.clients.has_leaving() {
-            affinity::send_leaving(core, &mut self.ring);
+            moves::send_leaving(core, &mut self.ring);
         }
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();

@@ -6,14 +6,14 @@ use config::Config;
 
 use crate::blocking::unblock::remove_blocked;
 use crate::client::connection::Client;
-use crate::client::limits;
 use crate::client::pause::Throttle;
 use crate::client::transaction::Transaction;
+use crate::connections::limits;
 use crate::core::{Core, Message};
 use crate::exec::admission::owner_refuses_commands;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor;
-use crate::{eviction, ingress, migration, pubsub, replication, scripts, tls, tracking};
+use crate::{eviction, ingress, migration, pubsub, replication, scripts, tracking};
 
 impl Core {
     /// Replaces the configuration and updates everything derived from it.
@@ -24,7 +24,7 @@ impl Core {
             limits::count_clients(self);
         }
         self.scripting.set_memory_limit(config.limits.lua_memory_limit);
-        self.tls.adopt(&self.env, tls::settings(&config));
+        self.tls.adopt(tls::settings(&config), self.env.index() == 0);
         self.env.set_config(version, config);
         self.eviction.apply_config(&self.env);
         self.update_recording();

@@ -3,10 +3,11 @@
 use base::prefetch;
 use base::probe::{self, Mark};
 
-use crate::client::log_clients::send_log_client;
+use crate::client::affinity;
 use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
-use crate::client::{affinity, sockets};
+use crate::connections::log_clients::send_log_client;
+use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
@@ -43,7 +44,7 @@ impl Core {
                         }
                     }
                 }
-                Message::Client(client) => affinity::adopt_client(self, *client),
+                Message::Client(client) => moves::adopt_client(self, *client),
                 Message::Connection(socket, kind, tls) => sockets::admit(self, kind, tls, socket),
                 Message::Config(version, config) => self.adopt_config(version, *config),
                 Message::Cluster(message) => self.on_sibling_message(core, *message),

@@ -18,6 +18,7 @@ mod messages;
 mod shared;
 #[cfg(test)]
 pub mod testing;
+mod tls_reload;
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -60,7 +61,6 @@ use crate::scripts::Scripting;
 use crate::shutdown::CoreShutdown;
 use crate::storage::{Aof, LoadState, Saves};
 use crate::telemetry::Telemetry;
-use crate::tls;
 use crate::tracking::Tracking;
 
 /// The whole state of one core. Each field is a part that views can borrow by its name; see [`crate::view`].

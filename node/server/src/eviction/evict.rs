@@ -14,9 +14,9 @@ use crate::eviction::choice::{
     best_core, find_candidate, must_not_evict, own_candidates, publish_offer, score_of_siblings,
 };
 use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
-use crate::keyspace::{evict_key, in_database};
 use crate::scheduler::SLICE;
 use crate::telemetry::Telemetry;
+use crate::writes::{evict_key, in_database};
 
 /// Keys to evict, or charges to make, between two looks at the clock.
 const BATCH: u64 = 16;

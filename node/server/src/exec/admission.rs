@@ -12,11 +12,11 @@ use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
 use crate::client::connection::Client;
-use crate::client::permissions;
 use crate::client::subscriber_rules::subscriber_forbids;
-use crate::cluster_node::route::{DOWN, INTERRUPTED, READ_ONLY};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
+use crate::connections::permissions;
 use crate::core::Core;
+use crate::route::{DOWN, INTERRUPTED, READ_ONLY};
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \

@@ -10,13 +10,12 @@ use crate::blocking::Blocked;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route;
 use crate::core::Core;
 use crate::exec::long_reply::{Begun, complete_reply};
 use crate::exec::server_commands::run_call;
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
-use crate::{blocking, ingress, keyspace, tracking};
+use crate::{blocking, ingress, keyspace, route, tracking, writes};
 
 impl Core {
     /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.
@@ -46,7 +45,7 @@ impl Core {
         }
         let effects = self.data.effects_mut();
         if let Some(change) = effects.databases {
-            keyspace::change_databases(self, change);
+            writes::change_databases(self, change);
             // The RDB file must not restore the flushed keys.
             if change == DatabaseChange::FlushAll && !self.env.config().persistence.save.is_empty() {
                 self.saves.schedule();
@@ -192,7 +191,7 @@ impl Core {
         }
         self.begin_batch();
         if command.group == Group::Generic {
-            keyspace::prepare_other_database(self, command, args, context);
+            writes::prepare_other_database(self, command, args, context);
         }
         if let Some(slot) = slot.filter(|_| self.telemetry.counts_slots() && !command.keys.is_empty()) {
             self.telemetry.bill_slot(slot);

@@ -9,7 +9,7 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::set_log_client;
+use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::keyspace::long_replies::OpenReply;
 use crate::telemetry::CommandRun;

@@ -33,9 +33,9 @@ use commands::{Args, CommandResult, table};
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::handlers::client::apply_missed_kills;
 use crate::client::transaction::{Queued, exec_abort_for};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
+use crate::connections::handlers::client::apply_missed_kills;
 use crate::core::Core;
 use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
@@ -43,6 +43,7 @@ use crate::exec::place::{Place, check_place, place_request, place_transaction};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::{Next, Path, Via};
 use crate::pubsub::monitor;
+use crate::route::KeySlots;
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};

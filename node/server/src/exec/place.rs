@@ -7,12 +7,12 @@ use commands::{Args, Error, table};
 
 use crate::client::connection::Client;
 use crate::client::transaction::{Queued, Transaction};
-use crate::cluster_node::route;
-use crate::cluster_node::route::{CROSS_SLOT, KeySlots, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::exec::admission::{check_owner, check_sender};
 use crate::keyspace::Data;
+use crate::route;
+use crate::route::{CROSS_SLOT, KeySlots, KeysPresent, OnReplicas, Route, RouteFlags};
 
 /// Where a request runs.
 #[derive(Clone, Copy)]

@@ -15,15 +15,14 @@ use smallvec::SmallVec;
 
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
-use crate::client::limits;
-use crate::cluster_node::route;
-use crate::cluster_node::route::KeySlots;
+use crate::connections::limits;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::process::env::Env;
+use crate::route::KeySlots;
 use crate::telemetry::Telemetry;
-use crate::{blocking, ingress, prefetch, replication};
+use crate::{blocking, ingress, prefetch, replication, route};
 
 /// A client that waits for siblings is read until this many bytes of further requests are buffered.
 const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;

@@ -6,16 +6,19 @@
 use commands::CommandResult;
 use commands::table::{self, Run, ServerCommand};
 
-use crate::admin::{command, config, debug, help, memory, modules, report, server};
+use crate::admin::{command, config, debug, help, hotkeys, memory, modules, report, server};
 use crate::client::call::Call;
-use crate::client::handlers::{acl, client, connection};
-use crate::client::permissions;
+use crate::client::handlers;
 use crate::cluster_node::maintenance;
+use crate::connections::handlers::{acl, client, connection};
+use crate::connections::permissions;
 use crate::core::Core;
 use crate::exec::multi;
 use crate::pubsub::{Kind, monitor};
-use crate::telemetry::{commandlog, hotkeys, latency};
-use crate::{cluster_node, keyspace, migration, pubsub, replication, scripts, search, storage, tracking};
+use crate::telemetry::{commandlog, latency};
+use crate::{
+    cluster_node, keyspace, migration, pubsub, replication, scripts, search, storage, tracking, writes,
+};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if let Some(denial) = search::access::find_denial(core, call)? {
@@ -41,26 +44,26 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::AclSetuser => acl::setuser(core, call),
         ServerCommand::AclUsers => acl::users(core, call),
         ServerCommand::AclWhoami => acl::whoami(call),
-        ServerCommand::Asking => connection::asking(call),
+        ServerCommand::Asking => handlers::asking(call),
         ServerCommand::Auth => connection::auth(core, call),
         ServerCommand::Bgrewriteaof => storage::handlers::bgrewriteaof(core, call),
         ServerCommand::Bgsave => storage::handlers::bgsave(core, call),
         ServerCommand::ClientCaching => tracking::handlers::caching(core, call),
-        ServerCommand::ClientCapa => client::capa(call),
-        ServerCommand::ClientImportSource => client::import_source(call),
-        ServerCommand::ClientGetname => client::getname(call),
+        ServerCommand::ClientCapa => handlers::capa(call),
+        ServerCommand::ClientImportSource => handlers::import_source(call),
+        ServerCommand::ClientGetname => handlers::getname(call),
         ServerCommand::ClientGetredir => tracking::handlers::getredir(core, call),
-        ServerCommand::ClientId => client::id(call),
+        ServerCommand::ClientId => handlers::id(call),
         ServerCommand::ClientInfo => client::info(core, call),
         ServerCommand::ClientKill => client::kill(core, call),
         ServerCommand::ClientList => report::show(core, call),
         ServerCommand::ClientMaintNotifications => maintenance::handlers::notifications(core, call),
-        ServerCommand::ClientNoEvict => client::no_evict(call),
-        ServerCommand::ClientNoTouch => client::no_touch(call),
+        ServerCommand::ClientNoEvict => handlers::no_evict(call),
+        ServerCommand::ClientNoTouch => handlers::no_touch(call),
         ServerCommand::ClientPause => client::pause(core, call),
-        ServerCommand::ClientReply => client::reply(call),
-        ServerCommand::ClientSetinfo => client::setinfo(call),
-        ServerCommand::ClientSetname => client::setname(call),
+        ServerCommand::ClientReply => handlers::reply(call),
+        ServerCommand::ClientSetinfo => handlers::setinfo(call),
+        ServerCommand::ClientSetname => handlers::setname(call),
         ServerCommand::ClientTracking => tracking::handlers::tracking(core, call),
         ServerCommand::ClientTrackinginfo => tracking::handlers::trackinginfo(core, call),
         ServerCommand::ClientUnblock => client::unblock(core, call),
@@ -81,10 +84,10 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::ClusterSetslot => cluster_node::handlers::change(core, call),
         ServerCommand::ClusterFailover => cluster_node::handlers::failover(core, call),
         ServerCommand::ClusterCancelslotmigrations => migration::handlers::cancel_slot_migrations(core, call),
-        ServerCommand::ClusterCountkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
+        ServerCommand::ClusterCountkeysinslot => writes::in_database(core, call.client.db(), |core| {
             cluster_node::handlers::countkeysinslot(core, call)
         }),
-        ServerCommand::ClusterGetkeysinslot => keyspace::in_database(core, call.client.db(), |core| {
+        ServerCommand::ClusterGetkeysinslot => writes::in_database(core, call.client.db(), |core| {
             cluster_node::handlers::getkeysinslot(core, call)
         }),
         ServerCommand::ClusterGetslotmigrations => migration::handlers::get_slot_migrations(core, call),
@@ -118,7 +121,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::SlowlogGet
         | ServerCommand::SlowlogLen => report::show(core, call),
         ServerCommand::CommandlogReset | ServerCommand::SlowlogReset => {
-            commandlog::handlers::reset(core, call)
+            commandlog::handlers::reset(&mut core.telemetry, call.kind, call.args, call.client.reply_mut())
         }
         ServerCommand::ConfigGet => config::get(core, call),
         ServerCommand::ConfigResetstat => config::resetstat(core, call),
@@ -126,7 +129,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::ConfigSet => config::set(core, call),
         ServerCommand::Debug => debug::debug(core, call),
         ServerCommand::Discard => multi::handlers::discard(core, call),
-        ServerCommand::Echo => connection::echo(call),
+        ServerCommand::Echo => handlers::echo(call),
         ServerCommand::Eval
         | ServerCommand::EvalRo
         | ServerCommand::Evalsha
@@ -158,9 +161,9 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Hello => connection::hello(core, call),
         ServerCommand::Help => help::help(call),
         ServerCommand::HotkeysGet => report::show(core, call),
-        ServerCommand::HotkeysReset => hotkeys::handlers::reset(core, call),
-        ServerCommand::HotkeysStart => hotkeys::handlers::start(core, call),
-        ServerCommand::HotkeysStop => hotkeys::handlers::stop(core, call),
+        ServerCommand::HotkeysReset => hotkeys::reset(core, call),
+        ServerCommand::HotkeysStart => hotkeys::start(core, call),
+        ServerCommand::HotkeysStop => hotkeys::stop(core, call),
         ServerCommand::Info => report::show(core, call),
         ServerCommand::Lastsave => storage::handlers::lastsave(core, call),
         ServerCommand::LatencyDoctor
@@ -168,7 +171,12 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::LatencyHistogram
         | ServerCommand::LatencyHistory
         | ServerCommand::LatencyLatest => report::show(core, call),
-        ServerCommand::LatencyReset => latency::handlers::reset(core, call),
+        ServerCommand::LatencyReset => latency::handlers::reset(
+            &mut core.telemetry,
+            call.args,
+            call.part.is_some(),
+            call.client.reply_mut(),
+        ),
         ServerCommand::Lolwut => server::lolwut(core, call),
         ServerCommand::MemoryDoctor | ServerCommand::MemoryStats => report::show(core, call),
         ServerCommand::MemoryMallocStats => memory::malloc_stats(call),
@@ -179,7 +187,7 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::ModuleUnload => modules::unload(call),
         ServerCommand::Monitor => monitor::handlers::monitor(core, call),
         ServerCommand::Multi => multi::handlers::multi(call),
-        ServerCommand::Ping => connection::ping(call),
+        ServerCommand::Ping => handlers::ping(call),
         ServerCommand::Psync => replication::handlers::sync(core, call),
         ServerCommand::Psubscribe => pubsub::handlers::subscribe(core, call, Kind::Pattern),
         ServerCommand::Publish => pubsub::handlers::publish(core, call, Kind::Channel),
@@ -189,9 +197,9 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::PubsubShardchannels => pubsub::handlers::channels(core, call, Kind::Shard),
         ServerCommand::PubsubShardnumsub => pubsub::handlers::numsub(core, call, Kind::Shard),
         ServerCommand::Punsubscribe => pubsub::handlers::unsubscribe(core, call, Kind::Pattern),
-        ServerCommand::Quit => connection::quit(call),
-        ServerCommand::Readonly => connection::readonly(call),
-        ServerCommand::Readwrite => connection::readwrite(call),
+        ServerCommand::Quit => handlers::quit(call),
+        ServerCommand::Readonly => handlers::readonly(call),
+        ServerCommand::Readwrite => handlers::readwrite(call),
         ServerCommand::Replconf => replication::handlers::replconf(core, call),
         ServerCommand::Replicaof => replication::handlers::replicaof(core, call),
         ServerCommand::Reset => reset(core, call),

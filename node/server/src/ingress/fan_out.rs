@@ -13,13 +13,14 @@ use resp::{Reply, parse_integer};
 use runtime::clock::TscInstant;
 
 use crate::admin::debug;
+use crate::admin::hotkeys::start_tracking;
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
-use crate::client::handlers::acl::is_log_reset;
 use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::ReplyEntry;
+use crate::connections::handlers::acl::is_log_reset;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, send_to_all};
@@ -28,7 +29,6 @@ use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor::notify_monitors;
-use crate::telemetry::hotkeys::handlers::start_tracking;
 
 /// How one call of a server command reaches the cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

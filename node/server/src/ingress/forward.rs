@@ -10,7 +10,6 @@ use crate::blocking::is_restore;
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
-use crate::cluster_node::route;
 use crate::core::Core;
 use crate::ingress::Ingress;
 use crate::ingress::queued::Outbox;
@@ -18,6 +17,7 @@ use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
 use crate::pubsub::monitor::{notify_monitors, notify_monitors_of_script};
+use crate::route;
 use crate::tracking::Tracking;
 
 /// Arguments of this many bytes are moved to a sibling, not copied.

@@ -13,10 +13,9 @@ use runtime::clock::TscInstant;
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::blocking::{confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::set_log_client;
 use crate::client::transaction::exec_abort_for;
-use crate::cluster_node::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::command::{Demand, Obstacle};
+use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::eviction::make_room;
@@ -24,12 +23,13 @@ use crate::exec::admission;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
 use crate::ingress::{answers, count_call, count_script_call};
-use crate::keyspace::{end_watches, watch_key};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
+use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::scripts::{Caller, Reach, with_internal_client};
+use crate::writes::{end_watches, watch_key};
 use crate::{prefetch, scripts, tracking};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the

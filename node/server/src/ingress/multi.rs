@@ -7,13 +7,13 @@ use resp::IntegerText;
 
 use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
-use crate::client::permissions::permit_in_exec;
 use crate::client::reply_queue::ReplyEntry;
+use crate::connections::permissions::permit_in_exec;
 use crate::core::Core;
 use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, write_frame};
-use crate::keyspace::watch_key;
 use crate::mesh::frame::Kind;
 use crate::pubsub::monitor::notify_monitors;
+use crate::writes::watch_key;
 
 /// WATCH: each key is watched on the core that owns it.
 pub fn watch_on_process(

@@ -9,7 +9,6 @@ use config::ParallelScripts;
 use crate::client::connection::Client;
 use crate::client::reply_queue::Ahead;
 use crate::client::transaction::Transaction;
-use crate::cluster_node::route::{self, KeySlots};
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::core::Core;
@@ -18,6 +17,7 @@ use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
 use crate::ingress::queued;
 use crate::ingress::slot_scripts::begin_script;
+use crate::route::{self, KeySlots};
 use crate::scripts::ScriptKeys;
 
 /// What is left for `exec` to do with a request.

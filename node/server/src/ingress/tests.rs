@@ -6,14 +6,13 @@ use commands::Args;
 use commands::table::CommandRef;
 use config::Config;
 
-use crate::blocking;
 use crate::client::gather::ReplyMerge;
-use crate::cluster_node::route;
 use crate::core::Core;
 use crate::ingress::fan_out::{Plan, plan_of};
 use crate::ingress::request::path_of;
 use crate::ingress::{Path, submit_pipelines, take_replies};
 use crate::process::listeners::ListenerKind;
+use crate::{blocking, route};
 
 /// Two cores on one thread, and a client on the ingress of the first.
 struct Pair {

@@ -1,4 +1,4 @@
-//! Work in another database than number 0, and changes of whole databases: FLUSHALL, FLUSHDB, SWAPDB.
+//! Flushing and swapping databases, and the rules for those other than number 0.
 
 use base::key_slot;
 use cluster::Cluster;
@@ -7,87 +7,16 @@ use commands::{Args, CommandResult, DatabaseChange, Expire, ExpiredKeys};
 use store::{DbIndex, Keyspace, Value};
 
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route::{TRY_AGAIN, is_moving};
 use crate::core::Core;
+use crate::keyspace::Data;
 use crate::keyspace::watch::Watch;
-use crate::keyspace::{BulkChange, Data, key_exists};
 use crate::process::env::Env;
-
-/// Runs `work` with database `db` selected: lookups, notifications and propagated commands are about that one.
-#[inline(always)]
-pub fn in_database<R>(core: &mut Core, db: DbIndex, work: impl FnOnce(&mut Core) -> R) -> R {
-    let before = core.data.select(db);
-    let result = work(core);
-    core.data.select(before);
-    result
-}
-
-/// Runs `work` with another treatment of expired keys.
-pub fn with_expired_keys<R>(core: &mut Core, mode: ExpiredKeys, work: impl FnOnce(&mut Core) -> R) -> R {
-    let own = core.data.set_expired_keys(mode);
-    let result = work(core);
-    core.data.set_expired_keys(own);
-    result
-}
-
-/// Prepares the key that MOVE or COPY may write in another database.
-pub fn prepare_other_database(core: &mut Core, command: CommandRef, args: &Args<'_>, context: ExecContext) {
-    let Some((number, key)) = commands::other_database(&command, args) else { return };
-    let Ok(db) = core.data.settings.database(context.origin, number) else { return };
-    in_database(core, db, |core| {
-        key_exists(core, key);
-        let Data { keys, snapshots, .. } = &mut core.data;
-        snapshots.before_change(keys, key_slot(key), key);
-    });
-}
-
-/// Makes the change that a command asked for.
-pub fn change_databases(core: &mut Core, change: DatabaseChange) {
-    let keys = &core.data.keys;
-    let selected = keys.selected();
-    let keeps_indexes = selected != 0 && core.data.indexes.names().next().is_some();
-    match change {
-        DatabaseChange::FlushAll => flush_all(core),
-        DatabaseChange::FlushSelected if keys.len() == keys.sum(Keyspace::len) && !keeps_indexes => {
-            flush_all(core)
-        }
-        DatabaseChange::FlushSelected => {
-            tell_observers(core, |db| db == selected);
-            let data = &mut core.data;
-            data.dirty += data.keys.len() as u64;
-            if selected == 0 {
-                data.drop_indexes();
-            }
-            data.keys.flush_selected();
-            data.free_flushed();
-        }
-        DatabaseChange::Swap(one, other) if one == other => {}
-        DatabaseChange::Swap(one, other) => {
-            tell_observers(core, |db| db == one || db == other);
-            core.data.swap(&core.env, &mut core.watch, one, other);
-        }
-    }
-}
-
-/// Deletes all keys and indexes. Their memory is freed later, in time slices.
-pub fn flush_all(core: &mut Core) {
-    tell_observers(core, |_| true);
-    let data = &mut core.data;
-    data.dirty += data.keys.sum(Keyspace::len) as u64;
-    data.snapshots.before_flush(&data.keys);
-    data.drop_indexes();
-    data.keys.flush_all();
-    data.keys.take_flushed(&mut data.garbage);
-}
-
-/// Tells all who depend on keys of some databases that these are about to change.
-fn tell_observers(core: &mut Core, changes: impl Fn(DbIndex) -> bool) {
-    core.before_bulk_change(BulkChange::Databases);
-    core.data.break_watches(&core.env, &mut core.watch, changes);
-}
+use crate::route::{TRY_AGAIN, is_moving};
+use crate::writes::key_exists;
 
 impl Data {
-    fn swap(&mut self, env: &Env, watch: &mut Watch, one: DbIndex, other: DbIndex) {
+    /// SWAPDB
+    pub fn swap(&mut self, env: &Env, watch: &mut Watch, one: DbIndex, other: DbIndex) {
         self.keys.swap(one, other);
         watch.replaced_by_expired(|watched| {
             [one, other].contains(&watched.db)
@@ -153,5 +82,24 @@ impl Data {
             needed - 1,
             needed.max(general.databases)
         ))
+    }
+
+    /// Deletes the keys of the selected database. The indexes are on number 0.
+    pub fn flush_selected(&mut self) {
+        self.dirty += self.keys.len() as u64;
+        if self.keys.selected() == 0 {
+            self.drop_indexes();
+        }
+        self.keys.flush_selected();
+        self.free_flushed();
+    }
+
+    /// Deletes all keys and indexes.
+    pub fn flush_all(&mut self) {
+        self.dirty += self.keys.sum(Keyspace::len) as u64;
+        self.snapshots.before_flush(&self.keys);
+        self.drop_indexes();
+        self.keys.flush_all();
+        self.keys.take_flushed(&mut self.garbage);
     }
 }

@@ -1,4 +1,4 @@
-//! Active expiry and lazy freeing, in time slices.
+//! The steps of active expiry and lazy freeing. `writes::expiry` runs them.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -9,21 +9,12 @@ use base::probe;
 use commands::Class;
 use runtime::{clock, executor};
 use store::types::Hash;
-use store::{DbIndex, ExpireSlice, Expired, Keyspace};
+use store::{DbIndex, EntryRef, ExpireSlice, Expired, Keyspace};
 
 use crate::core::Core;
-use crate::keyspace::deletion::key_expired;
-use crate::keyspace::{Data, in_database};
+use crate::keyspace::Data;
 use crate::scheduler::{INTERVAL, SLICE};
-
-/// Share of the interval that active expiry may take at `active-expire-effort` 1. Each further level adds 2%.
-const EXPIRE_SHARE_PERCENT: u32 = 25;
-
-/// Cache lines of the key table to sweep between two looks at the clock.
-const EXPIRE_LINES: usize = 32;
-
-/// Another time slice of expiry is worthwhile if more than one key in this many had expired.
-const EXPIRE_WORTH: usize = 10;
+use crate::writes::in_database;
 
 /// Maximum fields of one hash to delete at once.
 const FIELDS: usize = 256;
@@ -31,141 +22,63 @@ const FIELDS: usize = 256;
 /// Keys, or parts of large collections, to free between two looks at the clock (`LazyFreeQueue::free_some`).
 const FREE_STEP: usize = 8;
 
-/// Deletes expired keys, as long as there are many and the time share allows. The cron began at `cron_start`.
-pub async fn expire(core: &Rc<RefCell<Core>>, cron_start: Instant) {
-    let mut spent = Duration::ZERO;
-    // One database with many expired keys must not keep the others waiting.
-    core.borrow_mut().data.swept_db += 1;
-    loop {
-        let budget = expire_some(&mut core.borrow_mut(), &mut spent);
-        let Some(budget) = budget else { break };
-        if cron_start.elapsed() > budget {
-            core.borrow_mut().telemetry.count_expire_time_cap();
-            break;
-        }
-        executor::yield_now().await;
-    }
-    let core = &mut *core.borrow_mut();
-    let Core { env, telemetry, .. } = core;
-    telemetry.note_latency(env, "expire-cycle", spent);
-}
-
-/// Frees all removed entries.
-pub async fn free(core: &Rc<RefCell<Core>>) {
-    while !core.borrow_mut().data.free_slice(SLICE) {
-        executor::yield_now().await;
-    }
-}
-
-/// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
-/// worthwhile.
-pub(super) fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
-    let Core { env, cluster, data, .. } = &*core;
-    // A replica leaves deleting expired keys to its master.
-    if is_keyspace_frozen(core)
-        || !data.active_expire
-        || !data.deletes_expired_keys()
-        || !data.keys.any(Keyspace::may_expire)
-        || cluster.myself().is_replica()
-    {
-        return None;
-    }
-    let share = EXPIRE_SHARE_PERCENT + 2 * env.config().keyspace.active_expire_effort.saturating_sub(1);
-    let (start, mut left) = (Instant::now(), data.keys.sum(Keyspace::len));
-    // A search that finds nothing costs the process the same with any number of cores.
-    let in_vain = SLICE / env.process().core_count() as u32;
-    let is_worthwhile = |checked: usize, expired: usize| expired * EXPIRE_WORTH > checked;
-    let (mut checked, mut expired, mut stays) = (0, 0, false);
-    while left > 0
-        && start.elapsed() < if expired == 0 && checked > 0 { in_vain } else { SLICE }
-        && let Some(db) = core.data.next_to_sweep()
-    {
-        let step = in_database(core, db, expire_selected);
-        (checked, expired) = (checked + step.checked, expired + step.expired);
-        stays = is_worthwhile(step.checked, step.expired);
-        core.data.swept_db = usize::from(db) + usize::from(!stays);
-        // A few keys are not looked at over and over.
-        left = left.saturating_sub(step.checked.min(core.data.keys.of(db).map_or(0, Keyspace::len)).max(1));
-    }
-    *spent += start.elapsed();
-    (stays || is_worthwhile(checked, expired)).then_some(INTERVAL * share / 100)
-}
-
-/// Runs one step of active expiry in the selected database.
-fn expire_selected(core: &mut Core) -> ExpireSlice {
-    let now_ms = clock::unix_ms();
-    let is_lazy = core.env.config().keyspace.lazyfree_lazy_expire;
-    let mut found = Vec::new();
-    let mut step =
-        core.data.keys.expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
-    for (slot, overdue) in found {
-        match overdue {
-            Expired::Key(entry) => {
-                let Data { keys, snapshots, .. } = &mut core.data;
-                snapshots.removed(keys, slot, entry.view());
-                key_expired(core, entry.key());
-                core.telemetry.count_actively_expired(1, 0);
-                // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.
-                if is_lazy {
-                    core.data.garbage.push(entry);
-                }
-            }
-            Expired::Fields(key) if core.migration.holds_key(&key) => step.expired -= 1,
-            Expired::Fields(key) => expire_fields(core, slot, &key, now_ms),
-        }
-    }
-    step
-}
-
-/// Deletes the expired fields of the hash at `key`, and the hash if it is empty then.
-fn expire_fields(core: &mut Core, slot: Slot, key: &[u8], now_ms: u64) {
-    let Core { telemetry, data, .. } = core;
-    data.snapshots.before_read(&data.keys, Some(slot), now_ms);
-    let mut entry = data.keys.get_mut(slot, key);
-    let Some(hash) = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>()) else { return };
-    let mut fields = Vec::new();
-    hash.expire_fields(now_ms, probe::limit(FIELDS, 2), |field| fields.push(field.to_vec()));
-    if fields.is_empty() {
-        // A time slice may find the same hash several times.
-        return;
-    }
-    let empty = hash.is_empty();
-    if let Some(entry) = entry.filter(|_| empty) {
-        entry.remove();
-    }
-    telemetry.count_expired_fields(fields.len());
-    telemetry.count_actively_expired(0, fields.len());
-    data.effects.reset();
-    data.effects.wrote(key, Class::Hash, "hexpired");
-    if empty {
-        data.effects.notify(key, Class::Generic, "del");
-    }
-    core.notify_key_events(None);
-    let words: Vec<&[u8]> = [b"HDEL", key].into_iter().chain(fields.iter().map(|field| &field[..])).collect();
-    core.propagate_deletion(&words);
-}
-
 impl Data {
     /// The database in which active expiry goes on. They take turns.
-    fn next_to_sweep(&self) -> Option<DbIndex> {
+    pub fn next_to_sweep(&self) -> Option<DbIndex> {
         let count = self.keys.span();
         let mut in_turn = (0..count).map(|ahead| ((self.swept_db + ahead) % count) as DbIndex);
         in_turn.find(|db| self.keys.of(*db).is_some_and(Keyspace::may_expire))
     }
 
     /// Frees removed entries for about `limit`. Returns whether nothing is left.
-    fn free_slice(&mut self, limit: Duration) -> bool {
+    pub fn free_slice(&mut self, limit: Duration) -> bool {
         let start = Instant::now();
         while !self.garbage.is_empty() && start.elapsed() < limit {
             self.garbage.free_some(FREE_STEP);
         }
         self.garbage.is_empty()
     }
-}
 
-/// Whether no key may change now, for example because data is being loaded or a script is suspended.
-fn is_keyspace_frozen(core: &Core) -> bool {
-    // A key that is deleted while MIGRATE sends it costs the replicas of the process a full synchronization.
-    let is_migrating = core.propagation.journal().is_on() && core.migration.holds_writes();
-    core.loading.is_loading() || core.scripting.is_busy() || is_migrating
+    /// Whether active expiry is on, and may find something.
+    pub fn expires_actively(&self) -> bool {
+        self.active_expire && self.deletes_expired_keys() && self.keys.any(Keyspace::may_expire)
+    }
+
+    /// Lets active expiry go on in the next database.
+    pub fn skip_swept_database(&mut self) {
+        self.swept_db += 1;
+    }
+
+    /// A step has swept `db`. The next one `stays` there, or goes on.
+    pub fn note_swept(&mut self, db: DbIndex, stays: bool) {
+        self.swept_db = usize::from(db) + usize::from(!stays);
+    }
+
+    /// Tells the snapshots of an entry that a sweep has removed.
+    pub fn note_removed(&mut self, slot: Slot, entry: EntryRef<'_>) {
+        self.snapshots.removed(&self.keys, slot, entry);
+    }
+
+    /// Deletes expired fields of the hash at `key`, records the effects, and returns the fields if there were any.
+    pub fn expire_fields(&mut self, slot: Slot, key: &[u8], now_ms: u64) -> Option<Vec<Vec<u8>>> {
+        self.snapshots.before_read(&self.keys, Some(slot), now_ms);
+        let mut entry = self.keys.get_mut(slot, key);
+        let hash = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>())?;
+        let mut fields = Vec::new();
+        hash.expire_fields(now_ms, probe::limit(FIELDS, 2), |field| fields.push(field.to_vec()));
+        if fields.is_empty() {
+            // A time slice may find the same hash several times.
+            return None;
+        }
+        let empty = hash.is_empty();
+        if let Some(entry) = entry.filter(|_| empty) {
+            entry.remove();
+        }
+        self.effects.reset();
+        self.effects.wrote(key, Class::Hash, "hexpired");
+        if empty {
+            self.effects.notify(key, Class::Generic, "del");
+        }
+        Some(fields)
+    }
 }

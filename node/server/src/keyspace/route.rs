@@ -6,10 +6,10 @@ use commands::Args;
 use commands::table::{CommandRef, WRITE};
 use store::DbIndex;
 
-use crate::cluster_node::route;
-use crate::cluster_node::route::{KeysPresent, Route, RouteFlags};
 use crate::keyspace::Data;
 use crate::process::env::Env;
+use crate::route;
+use crate::route::{KeysPresent, Route, RouteFlags};
 
 /// Counts the keys of a command.
 pub fn presence_of<'a>(

@@ -8,11 +8,14 @@ use std::collections::{BTreeSet, HashMap};
 
 use base::Slot;
 use bytes::Bytes;
+use cluster::{Cluster, SlotSet};
 use store::{Databases, DbIndex, EntryRef};
 
-use crate::cluster_node::route::migrates_to_sibling;
 use crate::core::Core;
+use crate::keyspace::Data;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::route::migrates_to_sibling;
 
 /// The watched keys, and the clients that watch them.
 #[derive(Default)]
@@ -42,6 +45,12 @@ impl WatchedKey {
     /// Its entry, even if it has expired.
     pub fn entry_in<'a>(&self, keys: &'a Databases) -> Option<EntryRef<'a>> {
         keys.get_in(self.db, self.slot, &self.key)
+    }
+
+    /// `key` as it is at `now_ms`.
+    pub fn new(data: &Data, db: DbIndex, slot: Slot, key: &[u8], now_ms: u64) -> WatchedKey {
+        let was_expired = is_over(data.keys.get_in(db, slot, key), now_ms);
+        WatchedKey { key: Bytes::copy_from_slice(key), db, slot, was_expired }
     }
 }
 
@@ -151,29 +160,22 @@ impl Watch {
             }
         }
     }
-}
 
-/// Adds `key` to the keys that `session` watches.
-pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
-    let Core { env, data, watch, .. } = core;
-    let was_expired = is_over(data.keys.get_in(db, slot, key), env.now_ms());
-    watch.add(session, WatchedKey { key: Bytes::copy_from_slice(key), db, slot, was_expired });
-    core.update_event_recording();
-}
+    /// Whether a key of `session` has changed. A key that has expired
+    /// since it was watched has changed, even if it is not deleted yet. So has one that is missing in a slot of the ingress
+    /// which MIGRATE is moving, because it may have been written on the other core.
+    pub fn has_changed(&self, env: &Env, cluster: &Cluster, data: &Data, session: SessionId) -> bool {
+        let has_changed = |watched: &WatchedKey| match watched.entry_in(&data.keys) {
+            None => env.process().has_ingress() && migrates_to_sibling(cluster, watched.slot),
+            entry => !watched.was_expired && is_over(entry, env.now_ms()),
+        };
+        self.is_dirty(session) || self.keys_of(session).any(has_changed)
+    }
 
-/// Ends the watches of `session` on this core. Returns whether one of the keys has changed. A key that has expired
-/// since it was watched has changed, even if it is not deleted yet. So has one that is missing in a slot of the ingress
-/// which MIGRATE is moving, because it may have been written on the other core.
-pub fn end_watches(core: &mut Core, session: SessionId) -> bool {
-    let Core { env, cluster, data, watch, .. } = &*core;
-    let has_changed = |watched: &WatchedKey| match watched.entry_in(&data.keys) {
-        None => env.process().has_ingress() && migrates_to_sibling(cluster, watched.slot),
-        entry => !watched.was_expired && is_over(entry, env.now_ms()),
-    };
-    let changed = watch.is_dirty(session) || watch.keys_of(session).any(has_changed);
-    core.watch.forget(session);
-    core.update_event_recording();
-    changed
+    /// Counts all watched keys of `slots` as changed.
+    pub fn slots_written(&mut self, slots: &SlotSet) {
+        self.written_if(|watched| slots.contains(watched.slot));
+    }
 }
 
 /// Whether there is an entry, and its expiry time has come.

@@ -12,7 +12,7 @@ use runtime::executor;
 use runtime::executor::{Listener, Stream};
 use runtime::log::warning;
 
-use crate::client::permissions::update_users;
+use crate::connections::permissions::update_users;
 use crate::core::Core;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{HEAD_MAX, Request, Response};

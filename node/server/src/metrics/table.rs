@@ -5,6 +5,7 @@
 
 use cluster::Protection;
 
+use crate::admin::info::certificates::expiry_samples;
 use crate::admin::info::health;
 use crate::core::Core;
 use crate::process::REDIS_VERSION;
@@ -129,7 +130,7 @@ pub(super) const METRICS: &[Metric] = &[
         "tls_certificate_days_left",
         Kind::Gauge,
         "Days until each `certificate` (server, client, ca) expires; negative once it has expired",
-        Read::Many(|core| core.tls.expiry_samples(&core.env)),
+        Read::Many(|core| expiry_samples(&core.tls, &core.env)),
     ),
     of_process(
         "process_cpu_seconds_total",

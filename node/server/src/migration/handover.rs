@@ -21,13 +21,13 @@ use crate::blocking::{self, Blocked};
 use crate::cluster_node::nodes_file::send_when_saved;
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::defrag;
 use crate::keyspace::{self, Data};
 use crate::mesh::sized_message::SizedMessage;
 use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
 use crate::process::session::SessionId;
 use crate::propagation::Propagation;
+use crate::{defrag, writes};
 
 const IN_TRANSACTION: Error = Error::new("ERR a slot cannot change hands inside a transaction or a script");
 
@@ -103,7 +103,7 @@ pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> 
     if core.shutdown.is_in_progress(&core.shared.shutdown) {
         return Err(SHUTTING_DOWN);
     }
-    if core.in_batch() {
+    if core.propagation.in_batch() {
         return Err(IN_TRANSACTION);
     }
     let leaving: SlotSet = slots.iter().copied().collect();
@@ -115,7 +115,7 @@ pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> 
     let waits: Vec<_> = blocked
         .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(core, session)?)))
         .collect();
-    let tables = keyspace::remove_slots(core, &leaving);
+    let tables = writes::remove_slots(core, &leaving);
     send_handover(core, name, &leaving, tables, &waits, to);
     let Core { env, mesh, cluster, .. } = core;
     cluster.give_slots(slots, mesh.node_id(to), env.bus_now()).map_err(refusal)?;
@@ -183,7 +183,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     let Some(handover) = accept_or_return(core, from, handover) else { return };
     let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
     let slots: SlotSet = numbers.iter().copied().collect();
-    keyspace::delete_slots(core, &slots);
+    writes::delete_slots(core, &slots);
     put_tables(&mut core.data, tables);
     for (session, wait) in blocked {
         probe::mark(Mark::BlockedClientMovesWithSlot);

@@ -11,9 +11,9 @@ use rdb::format::Family;
 use resp::{ParsedReply, parse_reply, write_header, write_words};
 use runtime::{clock, executor};
 use store::DbIndex;
+use tls::channel::Channel;
 
 use crate::keyspace::Data;
-use crate::tls::channel::Channel;
 
 /// Bytes to encode before other tasks and clients get to run.
 const SLICE: usize = 32 * 1024;

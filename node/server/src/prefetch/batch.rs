@@ -9,7 +9,7 @@ use commands::table;
 use commands::table::{CommandRef, Group};
 use smallvec::SmallVec;
 
-use crate::cluster_node::route::KeySlots;
+use crate::route::KeySlots;
 
 /// Maximum number of requests prefetched together. More would evict each other's data from the cache.
 pub const REQUESTS: usize = 16;

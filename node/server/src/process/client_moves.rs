@@ -1,4 +1,4 @@
-//! What the cores must know of each other to move connections (`client::affinity`, `client::sockets::accept`).
+//! What the cores must know of each other to move connections (`client::affinity`, `connections::sockets::accept`).
 //!
 //! A connection that is on its way is in no core's table, and CLIENT LIST or CLIENT KILL would miss it. So such a *census*
 //! waits until all have arrived, and none leaves for a moment after it has begun.

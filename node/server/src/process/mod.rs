@@ -19,7 +19,6 @@ pub mod env;
 pub mod folders;
 pub mod host;
 pub mod host_warnings;
-pub mod info;
 pub mod listen;
 pub mod listeners;
 mod location;

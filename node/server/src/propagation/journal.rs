@@ -256,7 +256,7 @@ impl Journal {
     /// The number of the records of this `core` that are in the stream, and of all that it has published, if these differ.
     /// A core that `must_wake` is woken when the first number grows.
     #[inline]
-    pub(super) fn lag(&mut self, all: &Journals, core: u16, must_wake: bool) -> Option<(u64, u64)> {
+    pub fn lag(&mut self, all: &Journals, core: u16, must_wake: bool) -> Option<(u64, u64)> {
         if self.in_stream < self.published {
             let progress = &all.progress[usize::from(core)];
             if must_wake && progress.in_stream.load(SeqCst) < self.published {

@@ -10,19 +10,19 @@
 //!
 //! How batches work:
 //!
-//! - [`Core::begin_batch`] and [`Core::end_batch`] enclose a batch. They nest, and only the outermost pair counts.
+//! - `Core::begin_batch` and `Core::end_batch` enclose a batch. They nest, and only the outermost pair counts.
 //!   Every data command has its own pair (`run_data`); EXEC and scripts enclose all their commands in one.
-//! - [`Core::propagate`] adds a command to the open batch, or sends it at once if there is none (active expiry,
+//! - `Core::propagate` adds a command to the open batch, or sends it at once if there is none (active expiry,
 //!   eviction, FUNCTION LOAD).
 //! - Clients blocked on keys are served after the outermost batch, each in a batch of its own.
 //! - The deletion of an expired key comes before the command that found it.
 //! - A command that changed nothing (`Effects::dirty`) and named no other commands is not sent.
 //!
 //! Without replicas and without an append-only file `Effects::recording` is off, and all of this costs one branch. A
-//! new target must be added to [`Core::update_recording`] and to [`Core::feed_targets`]. Each target writes SELECT at the start
+//! new target must be added to `Core::update_recording` and to `Core::feed_targets`. Each target writes SELECT at the start
 //! of its own stream, and where the database changes.
 //!
-//! `batch` encodes the commands, once for all targets. These are higher subjects, so the core feeds them. The batches of a
+//! `batch` encodes the commands, once for all targets. These are higher subjects, so `writes` feeds them. The batches of a
 //! transaction on several cores are a *share*, which a ticket ties to those of the other cores. `journal` joins the
 //! batches of all cores for the replicas of the whole process.
 
@@ -37,7 +37,7 @@ use commands::Args;
 use commands::table::CommandRef;
 use resp::Segment;
 use scripting::PropagateTo;
-use store::DbIndex;
+use store::{DbIndex, EntryRef};
 
 use crate::core::Core;
 use crate::keyspace::{Data, delete_command};
@@ -139,7 +139,8 @@ impl Propagation {
 }
 
 impl Propagation {
-    fn add_words(&mut self, data: &mut Data, words: &[&[u8]]) {
+    /// Adds a command for the selected database to the open batch.
+    pub fn add_words(&mut self, data: &Data, words: &[&[u8]]) {
         let (db, targets) = (data.keys().selected(), self.propagate_to);
         self.add(db, words.iter().copied().map(Segment::Bytes), targets);
     }
@@ -184,34 +185,39 @@ impl Propagation {
         }
         self.journal.is_muted = was_muted;
     }
-}
 
-impl Core {
-    /// Whether some records of this core wait for siblings before they enter the stream of the process.
-    pub fn journal_lags(&mut self) -> bool {
-        self.publish_journal();
-        let Core { env, propagation, .. } = self;
-        propagation.journal.lag(&self.shared.journals, env.index(), false).is_some()
+    /// Which targets get the running command.
+    pub fn targets(&self) -> PropagateTo {
+        self.propagate_to
     }
 
-    /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.
+    /// Sets which targets get the commands to come, and returns which did before.
+    pub fn set_targets(&mut self, targets: PropagateTo) -> PropagateTo {
+        mem::replace(&mut self.propagate_to, targets)
+    }
+
+    /// Whether a batch is open, so that the running command is part of something larger: EXEC or a script.
+    #[inline]
+    pub fn in_batch(&self) -> bool {
+        self.batch.is_open()
+    }
+
+    /// Opens a batch, or nests in the open one.
     #[inline(always)]
     pub fn begin_batch(&mut self) {
-        self.propagation.batch.begin();
+        self.batch.begin();
     }
 
-    /// Ends a batch; the outermost one is sent.
+    /// Returns whether the batch must be delivered now.
     #[inline(always)]
-    pub fn end_batch(&mut self) {
-        if self.propagation.batch.end() {
-            self.deliver_batch();
-        }
+    pub fn end_batch(&mut self) -> bool {
+        self.batch.end()
     }
 
-    /// Sends the commands that were collected so far.
-    pub fn deliver_batch(&mut self) {
-        self.feed_targets();
-        let Propagation { batch, journal, step, has_share, .. } = &mut self.propagation;
+    /// Moves the batch to the journal, after the other targets have read it.
+    #[inline]
+    pub fn finish_batch(&mut self) {
+        let Propagation { batch, journal, step, has_share, .. } = self;
         *has_share |= step.is_some() && batch.has_commands();
         match step {
             _ if !journal.is_on() => {}
@@ -221,70 +227,21 @@ impl Core {
         batch.clear();
     }
 
-    /// Whether a batch is open, so that the running command is part of something larger: EXEC or a script.
-    #[inline]
-    pub fn in_batch(&self) -> bool {
-        self.propagation.batch.is_open()
+    /// Adds a command that only the replicas of the process get.
+    pub fn add_for_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
+        let Propagation { batch, step, last_db, .. } = self;
+        let words = words.iter().copied().map(Segment::Bytes);
+        batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.unwrap_or(0));
     }
 
-    /// Adds a command to the open batch, or sends it at once if there is none.
-    pub fn propagate(&mut self, words: &[&[u8]]) {
-        if self.data.is_recording() {
-            self.begin_batch();
-            self.propagation.add_words(&mut self.data, words);
-            self.end_batch();
-        }
-    }
-
-    /// The same, but not for the replicas of the process if the command `is_internal` to it.
-    pub fn propagate_unless_internal(&mut self, words: &[&[u8]], is_internal: bool) {
-        let was_muted = self.propagation.journal.is_muted;
-        self.propagation.mute_journal(was_muted || is_internal);
-        self.propagate(words);
-        self.propagation.mute_journal(was_muted);
-    }
-
-    /// The same, but only for the replicas of the process. A message has no database.
-    pub fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
-        if self.propagation.journal.is_on() && self.propagation_targets().replicas {
-            self.begin_batch();
-            let Propagation { batch, step, last_db, .. } = &mut self.propagation;
-            let words = words.iter().copied().map(Segment::Bytes);
-            batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.unwrap_or(0));
-            self.end_batch();
-        }
-    }
-
-    /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
-    pub fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
-        let keys = self.data.keys();
-        if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
-        {
-            self.propagate_to_process(Some(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
-        }
-    }
-
-    /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
-    pub fn propagate_value(&mut self, key: &[u8]) {
-        debug_assert!(self.in_batch(), "only the end of a batch sends these commands");
-        let Core { data, propagation, .. } = self;
-        let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
-        let (db, targets) = (data.keys().selected(), propagation.propagate_to);
-        if !propagation.has_own_targets && propagation.journal.is_muted {
+    /// Adds the commands that recreate `entry`.
+    pub fn add_value(&mut self, db: DbIndex, entry: EntryRef<'_>) {
+        let targets = self.propagate_to;
+        if !self.has_own_targets && self.journal.is_muted {
             return;
         }
         commands::propagate_value(entry, |words| {
-            propagation.add(db, words.iter().copied().map(Segment::Bytes), targets);
+            self.add(db, words.iter().copied().map(Segment::Bytes), targets);
         });
-    }
-
-    /// Which targets get the running command.
-    pub fn propagation_targets(&self) -> PropagateTo {
-        self.propagation.propagate_to
-    }
-
-    /// Sets which targets get the commands to come, and returns which did before.
-    pub fn set_propagation_targets(&mut self, targets: PropagateTo) -> PropagateTo {
-        mem::replace(&mut self.propagation.propagate_to, targets)
     }
 }

@@ -10,12 +10,12 @@ use base::{Slot, key_slot};
 use bytes::Bytes;
 use cluster::{Cluster, Owner};
 
-use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::Kind;
 use crate::pubsub::deliver::{end_shard_channels, publish_here};
 use crate::pubsub::interests::{Audience, Published};
+use crate::route::core_of_node;
 
 /// A message to another core.
 fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> Message {

@@ -21,8 +21,6 @@ use crate::client::connection::{Client, Closing};
 use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
 use crate::client::transaction::Queued;
-use crate::cluster_node::route;
-use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::fatal;
@@ -31,8 +29,9 @@ use crate::replication::Replication;
 use crate::replication::moves::apply_move_note;
 use crate::replication::replicas::SYNCHRONOUS;
 use crate::replication::upstream::Link;
+use crate::route::KeySlots;
 use crate::storage::Aof;
-use crate::{prefetch, scripts};
+use crate::{prefetch, route, scripts};
 
 /// The master's own limits have already been applied, so this node sets none.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };

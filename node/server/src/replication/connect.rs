@@ -17,6 +17,7 @@ use replication::{Handshake, ReplicaInfo, SnapshotReceiver, SyncReply};
 use runtime::log::{notice, warning};
 use runtime::{allocator, executor};
 use rustls::ClientConfig;
+use tls::channel::Channel;
 
 use crate::core::Core;
 use crate::process::env::Env;
@@ -24,7 +25,6 @@ use crate::process::settings;
 use crate::replication::process::Source;
 use crate::replication::{Link, MasterReport, Replication, Scope};
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
-use crate::tls::channel::Channel;
 
 /// The time between the beginnings of two attempts.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -109,10 +109,10 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
 /// functions cannot be loaded, this fails after the old keys were deleted.
 async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64)>) -> Result<(), Ended> {
     // Neither the keys nor the code of a suspended script may change under it.
-    if task.core().borrow().in_batch() {
+    if task.core().borrow().propagation.in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");
     }
-    while task.core().borrow().in_batch() {
+    while task.core().borrow().propagation.in_batch() {
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();

@@ -202,7 +202,7 @@ fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, kind: WaitKin
     if is_bystander(core, call) {
         return call.client.reply_mut().null();
     }
-    let may_block = !core.in_batch();
+    let may_block = !core.propagation.in_batch();
     core.publish_journal();
     wait_for_replicas(core, call, replicas, kind, timeout_ms, may_block);
 }

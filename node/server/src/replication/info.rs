@@ -7,8 +7,7 @@ use crate::process::env::Env;
 use crate::replication::process::{Failover, first_replica_core, is_whole};
 use crate::replication::replicas::Replica;
 use crate::replication::{Link, MasterReport, Replication, Scope, Stream};
-use crate::telemetry::{Fields, Sample, Samples};
-use crate::telemetry::{shown_host, write_field};
+use crate::telemetry::{Fields, Sample, Samples, shown_host, write_field};
 
 /// What INFO and ROLE tell of a core or of the process.
 pub struct Report {

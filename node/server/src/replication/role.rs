@@ -7,7 +7,6 @@ use replication::{History, Id};
 use runtime::log::notice;
 
 use crate::client::Clients;
-use crate::cluster_node::route::READ_ONLY;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::core_link::reconnect;
@@ -15,6 +14,7 @@ use crate::replication::process::Source;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::answer_all_waits;
 use crate::replication::{Replication, random_id};
+use crate::route::READ_ONLY;
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
 pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas to write.");

@@ -57,13 +57,3 @@ impl IdleSleep {
         }
     }
 }
-
-/// Sleeps for `time`, or until [`Scheduler::wake_cron`](super::Scheduler::wake_cron).
-pub async fn idle_sleep(core: &RefCell<Core>, time: Duration) {
-    let until_ms = core.borrow().env.bus_now() + time.as_millis() as u64;
-    core.borrow_mut().scheduler.idle_sleep.set_end(until_ms);
-    let mut is_asleep = false;
-    let woken = poll_fn(|context| core.borrow_mut().scheduler.idle_sleep.poll(&mut is_asleep, context));
-    executor::with_timeout(time, woken).await;
-    core.borrow_mut().scheduler.idle_sleep.finish();
-}

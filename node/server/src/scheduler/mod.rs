@@ -138,4 +138,9 @@ impl Scheduler {
     pub fn is_cron_paused(&self) -> bool {
         self.cron_paused
     }
+
+    /// The sleep of the background task.
+    pub fn idle_sleep(&mut self) -> &mut IdleSleep {
+        &mut self.idle_sleep
+    }
 }

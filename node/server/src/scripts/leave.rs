@@ -11,9 +11,9 @@ use commands::table::{CommandRef, CrossCore, Run};
 use commands::{Args, CommandResult};
 use runtime::log::warning;
 
-use crate::cluster_node::route::{self, KeySlots};
 use crate::core::Core;
 use crate::core::message::Message;
+use crate::route::{self, KeySlots};
 use crate::telemetry::Way;
 
 /// The most scripts that a core remembers to have left their slots.

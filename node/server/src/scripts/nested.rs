@@ -10,15 +10,15 @@ use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions;
-use crate::cluster_node::route;
-use crate::cluster_node::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
+use crate::connections::permissions;
 use crate::core::Core;
 use crate::exec::admission;
 use crate::ingress::{admit_across_cores, check_script_write, run_data_across_cores, run_server_command};
 use crate::keyspace::presence_of;
 use crate::pubsub::monitor;
+use crate::route;
+use crate::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::scripts::leave::follow_command;
 use crate::scripts::{count_script, with_internal_client};
 use crate::telemetry::Telemetry;
@@ -77,13 +77,13 @@ fn run_words(
     let caller = running.caller;
     let context = ExecContext { may_block: false, db: running.db, ..caller.context };
     let mark = reply.mark();
-    let outer = core.set_propagation_targets(targets);
+    let outer = core.propagation.set_targets(targets);
     let outcome = match command.run {
         Run::Data(_) => run_data_for_script(core, reply, command, &args, slot, context),
         Run::Server(kind) => run_with_internal_client(core, reply, kind, command, &args, context),
         Run::Container => return Err(Obstacle::State(UNKNOWN)),
     };
-    core.set_propagation_targets(outer);
+    core.propagation.set_targets(outer);
     monitor::notify_monitors_of_call(core, context.db, command, &args);
     if let Err(error) = outcome {
         core.telemetry.fail(reply, mark, &error);

@@ -101,7 +101,7 @@ pub fn run_script(
     let (code, keys) = find_code(core, command, args).map_err(|error| {
         if error == NO_FUNCTION && may_lack_functions(core) { NO_FUNCTION_YET } else { error }
     })?;
-    let is_alone = !core.in_batch();
+    let is_alone = !core.propagation.in_batch();
     if is_alone {
         core.scripting.begin_request(false);
     }

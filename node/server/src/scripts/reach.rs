@@ -12,8 +12,8 @@ use commands::{Args, CommandResult, Error};
 use scripting::Flags;
 
 use crate::client::transaction::Queued;
-use crate::cluster_node::route::TRY_AGAIN;
 use crate::core::Core;
+use crate::route::TRY_AGAIN;
 use crate::scripts::prepare::{Code, find_code};
 use crate::scripts::summary::{Source, Summary, Usage};
 

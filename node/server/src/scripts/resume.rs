@@ -7,7 +7,7 @@ use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
 
-use crate::client::log_clients::set_log_client;
+use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};

@@ -16,7 +16,7 @@ use store::DbIndex;
 
 use crate::client::exec_context::ExecContext;
 use crate::client::transaction::Queued;
-use crate::cluster_node::route::RouteFlags;
+use crate::route::RouteFlags;
 
 /// The current script.
 pub struct RunningScript {

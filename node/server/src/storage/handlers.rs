@@ -35,7 +35,7 @@ pub fn bgsave(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         }
         _ => return Err(error::SYNTAX),
     }
-    if core.in_batch() {
+    if core.propagation.in_batch() {
         if core.saves.is_requested() {
             return Err(IN_PROGRESS);
         }

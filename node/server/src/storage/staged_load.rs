@@ -19,13 +19,14 @@ use runtime::log::notice;
 use store::{Databases, DbIndex, SlotTable};
 
 use crate::core::Core;
-use crate::keyspace::{Data, flush_all};
+use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::settings::rdb_family;
 use crate::scripts::RestorePolicy;
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
+use crate::writes::flush_all;
 
 /// Maximum number of empty keys to log by name.
 const EMPTY_KEYS_NAMED: u64 = 10;

@@ -9,7 +9,6 @@ use config::Config;
 
 use crate::core::Core;
 use crate::core::testing::TestFolder;
-use crate::keyspace::delete_migrated;
 use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::commit::close_aof;
 use crate::storage::aof::load::reload_aof;
@@ -19,6 +18,7 @@ use crate::storage::rdb::load::reload_rdb_file;
 use crate::storage::rdb::ownership::{claim_of, resolve_claims};
 use crate::storage::snapshots::{end_snapshot, pull_snapshot};
 use crate::storage::{ExistingKeys, ExpiredPolicy, Progress, StagedLoad, rdb_file, snapshots};
+use crate::writes::delete_migrated;
 
 impl TestFolder {
     /// A core that keeps its files here, and a client of it.

@@ -5,13 +5,11 @@ use std::collections::BTreeMap;
 use commands::table::CommandRef;
 
 use crate::process::env::Env;
-use crate::telemetry::Ways;
 use crate::telemetry::commandlog::LogReason;
 use crate::telemetry::cpu::Cpu;
 use crate::telemetry::run_times::RunTimes;
 use crate::telemetry::stats::{ByCommand, CommandStats};
-use crate::telemetry::write_field;
-use crate::telemetry::{Fields, Sample, Samples, Telemetry, Value};
+use crate::telemetry::{Fields, Sample, Samples, Telemetry, Value, Ways, write_field};
 
 const BYTES_PER_KILOBYTE: f64 = 1024.0;
 

@@ -2,9 +2,15 @@
 
 use std::mem;
 
+use base::Slot;
+use bytes::Bytes;
+use cluster::SlotSet;
+use store::DbIndex;
+
 use crate::core::Core;
-use crate::keyspace::BulkChange;
+use crate::keyspace::watch::WatchedKey;
 use crate::process::session::SessionId;
+use crate::route::migrates_to_sibling;
 use crate::{migration, pubsub, tracking};
 
 impl Core {
@@ -64,4 +70,26 @@ impl Core {
             self.pass_on_key_events(actor);
         }
     }
+}
+
+/// Adds `key` to the keys that `session` watches.
+pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, key: &[u8]) {
+    core.watch.add(session, WatchedKey::new(&core.data, db, slot, key, core.env.now_ms()));
+    core.update_event_recording();
+}
+
+/// Ends the watches of `session` on this core. Returns whether one of the keys has changed.
+pub fn end_watches(core: &mut Core, session: SessionId) -> bool {
+    let changed = core.watch.has_changed(&core.env, &core.cluster, &core.data, session);
+    core.watch.forget(session);
+    core.update_event_recording();
+    changed
+}
+
+/// A change of many keys at once, for which no events of single keys are recorded.
+pub enum BulkChange<'a> {
+    /// Databases are flushed or swapped.
+    Databases,
+    /// These slots leave the core.
+    Slots(&'a SlotSet),
 }

@@ -1,13 +1,15 @@
 //! Adds commands to the open batch, and gives it to the replicas and the AOF. See [`crate::propagation`].
 
 use ::replication::Ticket;
-use base::key_slot;
+use base::{Slot, key_slot};
+use resp::Segment;
+use store::DbIndex;
 
-use crate::cluster_node::route;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::gates::Tickets;
-use crate::propagation::batch::{AOF, CORE_REPLICAS};
+use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS};
+use crate::route;
 
 impl Core {
     /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
@@ -66,5 +68,74 @@ impl Core {
             self.propagation.journal_mut().break_history();
         }
         self.propagate_unless_internal(words, is_internal);
+    }
+
+    /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.
+    #[inline(always)]
+    pub fn begin_batch(&mut self) {
+        self.propagation.begin_batch();
+    }
+
+    /// Ends a batch; the outermost one is sent.
+    #[inline(always)]
+    pub fn end_batch(&mut self) {
+        if self.propagation.end_batch() {
+            self.deliver_batch();
+        }
+    }
+
+    /// Sends the commands that were collected so far.
+    pub fn deliver_batch(&mut self) {
+        self.feed_targets();
+        self.propagation.finish_batch();
+    }
+
+    /// Adds a command to the open batch, or sends it at once if there is none.
+    pub fn propagate(&mut self, words: &[&[u8]]) {
+        if self.data.is_recording() {
+            self.begin_batch();
+            self.propagation.add_words(&self.data, words);
+            self.end_batch();
+        }
+    }
+
+    /// The same, but not for the replicas of the process if the command `is_internal` to it.
+    pub fn propagate_unless_internal(&mut self, words: &[&[u8]], is_internal: bool) {
+        let was_muted = self.propagation.mute_journal(true);
+        self.propagation.mute_journal(was_muted || is_internal);
+        self.propagate(words);
+        self.propagation.mute_journal(was_muted);
+    }
+
+    /// The same, but only for the replicas of the process. A message has no database.
+    pub fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
+        if self.propagation.journal().is_on() && self.propagation.targets().replicas {
+            self.begin_batch();
+            self.propagation.add_for_process(db, words);
+            self.end_batch();
+        }
+    }
+
+    /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
+    pub fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
+        let keys = self.data.keys();
+        if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
+        {
+            self.propagate_to_process(Some(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
+        }
+    }
+
+    /// Adds commands to the open batch that give `key` of the selected database its present value, or delete it.
+    pub fn propagate_value(&mut self, key: &[u8]) {
+        debug_assert!(self.propagation.in_batch(), "only the end of a batch sends these commands");
+        let Core { data, propagation, .. } = self;
+        let Some(entry) = data.keys().get(key_slot(key), key) else { return self.propagate(&[b"DEL", key]) };
+        propagation.add_value(data.keys().selected(), entry);
+    }
+
+    /// Whether some records of this core wait for siblings before they enter the stream of the process.
+    pub fn journal_lags(&mut self) -> bool {
+        self.publish_journal();
+        self.propagation.journal_mut().lag(&self.shared.journals, self.env.index(), false).is_some()
     }
 }

@@ -3,6 +3,7 @@
 //!
 //! Each subcommand is a row of [`ROWS`]. DEBUG HELP and the checks of the number of arguments use the rows.
 
+mod keys;
 mod protocol;
 
 use std::ops::RangeInclusive;
@@ -15,13 +16,11 @@ use resp::parse_integer;
 use runtime::log::warning;
 
 use crate::admin::config::rewrite_all;
-use crate::admin::help;
-use crate::admin::report;
+use crate::admin::{help, report};
 use crate::client::call::Call;
 use crate::client::gather::ReplyMerge;
 use crate::cluster_node::debug as bus;
 use crate::core::Core;
-use crate::keyspace::debug as keys;
 use crate::replication::process::Shared;
 use crate::storage::{self};
 

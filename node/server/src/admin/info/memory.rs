@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 use scripting::Usage;
 
 use crate::client::connection::Client;
-use crate::client::info::ClientTotals;
+use crate::connections::info::ClientTotals;
 use crate::core::Core;
 use crate::defrag::info::add_waste;
 use crate::eviction::used_memory;

@@ -12,8 +12,10 @@
 //!
 //! Source: the command page of INFO, for Redis 7.2.
 
+pub mod certificates;
 pub mod health;
 pub mod memory;
+mod server;
 
 use std::fmt::Write as _;
 
@@ -23,14 +25,14 @@ use resp::Reply;
 use crate::admin::info::health::Verdicts;
 use crate::admin::info::memory::Memory;
 use crate::client::connection::Client;
-use crate::client::info::ClientTotals;
+use crate::connections::info::ClientTotals;
 use crate::core::Core;
 use crate::keyspace::info::{DatabaseSizes, KeySizes};
 use crate::replication::info::ReplicaLines;
 use crate::telemetry::Fields;
 use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::{client, cluster_node, process, replication, storage};
+use crate::{client, cluster_node, connections, process, replication, storage};
 
 /// A section of INFO.
 #[derive(Clone, Copy)]
@@ -164,8 +166,8 @@ impl Section {
     fn collect(self, core: &Core, memory: &Memory, for_ingress: bool) -> Vec<Part> {
         let mut fields = Fields::default();
         match self {
-            Section::Server => process::info::add_server(core, for_ingress, &mut fields),
-            Section::Tls => core.tls.add_tls(&mut fields),
+            Section::Server => server::add_server(core, for_ingress, &mut fields),
+            Section::Tls => certificates::add_tls(&core.tls, &mut fields),
             Section::Clients => add_clients(core, &memory.clients, &mut fields),
             Section::Memory => memory.add_section(core, &mut fields),
             Section::Persistence => storage::info::add_persistence(core, &mut fields),
@@ -198,9 +200,9 @@ impl Section {
 
 /// Section Clients, in the order of Redis.
 fn add_clients(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
-    client::info::add_connected(totals, fields);
+    connections::info::add_connected(totals, fields);
     cluster_node::info::add_connections(&core.cluster, fields);
-    client::info::add_usage(core, totals, fields);
+    connections::info::add_usage(core, totals, fields);
     core.tracking.add_clients(fields);
     core.pubsub.add_clients(fields);
     core.watch.add_watching_clients(fields);

@@ -11,7 +11,7 @@ use crate::client::connection::Client;
 use crate::client::transaction::EXEC_ABORT;
 use crate::core::Core;
 use crate::exec::multi::run_transaction;
-use crate::{ingress, keyspace};
+use crate::{ingress, keyspace, writes};
 
 const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
 
@@ -42,7 +42,7 @@ pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     call.client.open_transaction().watch_here();
     let session = call.client.session();
     for key in &call.args[1..] {
-        keyspace::watch_key(core, session, call.client.db(), key_slot(key), key);
+        writes::watch_key(core, session, call.client.db(), key_slot(key), key);
     }
     call.client.reply_mut().ok();
     Ok(())
@@ -79,7 +79,7 @@ fn forget_watches(core: &mut Core, client: &mut Client) {
     }
     if watches {
         let session = client.session();
-        keyspace::end_watches(core, session);
+        writes::end_watches(core, session);
     }
 }
 
@@ -93,7 +93,7 @@ pub fn exec(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(EXEC_ABORT);
     }
     let Some(transaction) = call.client.take_transaction() else { return Ok(()) };
-    let changed_here = transaction.watches_here() && keyspace::end_watches(core, call.client.session());
+    let changed_here = transaction.watches_here() && writes::end_watches(core, call.client.session());
     if changed_here || transaction.has_changed_at_sibling() {
         call.client.reply_mut().null_array();
         return Ok(());

@@ -16,8 +16,8 @@ use resp::Reply;
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::client::permissions;
 use crate::client::transaction::{Queued, Transaction};
+use crate::connections::permissions;
 use crate::core::Core;
 use crate::exec::write_deferred_pushes;
 use crate::scripts;

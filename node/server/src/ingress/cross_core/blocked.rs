@@ -10,9 +10,9 @@ use commands::{Args, Block, CommandResult};
 use resp::Reply;
 
 use crate::blocking::{Blocked, WaitClaim, WaitResult, finish_blocked};
-use crate::client::permissions::permit_session;
 use crate::client::reply_queue::{ReplyEntry, to_bytes};
 use crate::command::{Demand, Obstacle};
+use crate::connections::permissions::permit_session;
 use crate::coordinator::Miss;
 use crate::core::Core;
 use crate::ingress::cross_core::keys::{Request, copies, run_data_across_cores};

@@ -11,10 +11,9 @@ use resp::{IntegerText, ParsedReply, Proto, Reply};
 
 use crate::client::assembly::merge_split;
 use crate::client::exec_context::ExecContext;
-use crate::client::log_clients::set_log_client;
 use crate::client::reply_queue::to_bytes;
-use crate::cluster_node::route::{self, KeySlots};
 use crate::command::{Demand, Obstacle};
+use crate::connections::log_clients::set_log_client;
 use crate::coordinator::distinct;
 use crate::core::Core;
 use crate::ingress::cross_core::all_cores::run_on_all_keys;
@@ -22,9 +21,10 @@ use crate::ingress::cross_core::blocked::block_across_cores;
 use crate::ingress::cross_core::lend::run_with_lent_keys;
 use crate::ingress::cross_core::locate::{confirmed_slot, locate};
 use crate::ingress::cross_core::scan::scan_cores;
-use crate::keyspace::{in_database, key_exists};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
+use crate::route::{self, KeySlots};
+use crate::writes::{in_database, key_exists};
 
 /// From this number of keys on, the cores work in parallel, although their threads must be woken for that.
 const PARALLEL_KEYS_MIN: usize = 256;
@@ -88,7 +88,7 @@ pub fn run_data_across_cores(
             return core.run_data(reply, command, args, Some(slot), context);
         }
         // It is a call of a script or of EXEC, whose batch is open.
-        Some((_, core_index)) if core.in_batch() => {
+        Some((_, core_index)) if core.propagation.in_batch() => {
             reply.raw(&run_at(core, core_index, request).resp);
             return Ok(());
         }

@@ -17,15 +17,15 @@ use resp::{Proto, Reply, ReplyHeader};
 use store::SlotTable;
 
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route::{CROSS_SLOT, TRY_AGAIN};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
 use crate::core::Core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job, run_at};
 use crate::ingress::cross_core::locate::locate;
-use crate::keyspace::{in_database, key_exists, with_expired_keys};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
+use crate::route::{CROSS_SLOT, TRY_AGAIN};
+use crate::writes::{in_database, key_exists, with_expired_keys};
 
 /// The slots of a command, each with its owner and the place of its table while that is lent.
 struct Loans(BTreeMap<Slot, (u16, Mutex<SlotTable>)>);

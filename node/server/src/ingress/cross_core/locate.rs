@@ -13,7 +13,6 @@ use smallvec::SmallVec;
 
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::MAY_WRITE;
-use crate::cluster_node::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
@@ -25,6 +24,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::migration;
 use crate::migration::Migration;
 use crate::process::env::Env;
+use crate::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::storage::LOADING;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.

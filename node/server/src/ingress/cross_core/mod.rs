@@ -36,16 +36,16 @@ use crate::client::exec_context::ExecContext;
 use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::ReplyEntry;
 use crate::client::transaction::Transaction;
-use crate::cluster_node::route;
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{CoreSet, Miss, distinct};
 use crate::core::Core;
 use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::queued::is_message;
-use crate::keyspace::end_watches;
 use crate::process::env::Env;
+use crate::route;
 use crate::scripts::{ScriptKeys, set_siblings_busy};
+use crate::writes::end_watches;
 
 /// A request whose cross-core transaction has begun.
 #[must_use]

@@ -5,10 +5,10 @@ use commands::table::{self, CommandRef, CrossCore, Lend};
 use commands::{Args, CommandResult, Error};
 
 use crate::client::transaction::Queued;
-use crate::cluster_node::route;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::mesh::sized_message::Parcel;
+use crate::route;
 use crate::scripts::Reach;
 
 const SEVERAL_SLOTS: Error = Error::new(

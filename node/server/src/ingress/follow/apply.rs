@@ -17,12 +17,12 @@ use crate::ingress::cross_core::{serves_settled, serving_sibling};
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
-use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch;
 use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::replication::{Ended, is_not_understood};
+use crate::writes::with_expired_keys;
 
 /// A command that ran on the master has failed here.
 fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {

@@ -10,10 +10,10 @@ use commands::table::{CommandRef, Condition, CrossCore, Run, ServerCommand, Spli
 use commands::{Args, Error, Origin, Settings};
 use store::DbIndex;
 
-use crate::cluster_node::route::{self, KeySlots};
 use crate::ingress::import::{describe_failure, resolve_imported};
 use crate::mesh::frame::Words;
 use crate::propagation::batch::is_empty_hdel;
+use crate::route::{self, KeySlots};
 
 /// What a core knows when it parses.
 pub(super) struct Router<'a, F> {

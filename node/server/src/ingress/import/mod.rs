@@ -27,9 +27,9 @@ use crate::client::reply_queue::to_bytes;
 use crate::core::Core;
 use crate::ingress::cross_core::{confirm_owners, holds_nothing_back};
 use crate::ingress::import::feed::{Command, Feed};
-use crate::keyspace::with_expired_keys;
 use crate::mesh::frame::Words;
 use crate::scripts::with_internal_client;
+use crate::writes::with_expired_keys;
 
 /// How long to wait for a core that takes no writes now.
 pub(super) const RETRY: Duration = Duration::from_millis(10);

@@ -8,8 +8,8 @@ use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::blocking::serve_local_waiters;
-use crate::client::log_clients::set_log_client;
 use crate::command::Demand;
+use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::eviction::make_room;
 use crate::exec::admission;

@@ -15,6 +15,7 @@ use crate::keyspace::{self};
 use crate::migration::atomic::imports::{Import, send_word};
 use crate::migration::atomic::role_forbids_migration;
 use crate::process::session::SessionId;
+use crate::writes;
 
 pub const COMMAND_FAILED: &str =
     "Failed to process command during slot migration. Check logs for more information";
@@ -112,7 +113,7 @@ pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
             replication.send_move_note(cluster, MoveNote::Dropped, &import.slots);
         }
         let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();
-        keyspace::delete_slots(core, &foreign);
+        writes::delete_slots(core, &foreign);
     }
     let Core { env, clients, data, migration, .. } = core;
     migration.imports.hide_keys(data);

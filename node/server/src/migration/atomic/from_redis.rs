@@ -16,6 +16,7 @@ use cluster::{REDIS_NODE, SlotSet};
 use commands::Args;
 use resp::Limits;
 use runtime::executor;
+use tls::channel::Channel;
 
 use crate::client::input::{Input, Next};
 use crate::core::Core;
@@ -24,7 +25,6 @@ use crate::migration::atomic::exports::{MigrationError, final_state};
 use crate::migration::atomic::link::{APPLYING, Link, connect_to, establish_command, patience, range_words};
 use crate::migration::wire::{self, SEND};
 use crate::process::session::SessionId;
-use crate::tls::channel::Channel;
 
 /// The source's own limits have already been applied.
 const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };

@@ -14,7 +14,6 @@ use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::client::connection::Client;
-use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::keyspace::{self};
 use crate::migration::Migration;
@@ -26,9 +25,11 @@ use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migr
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
+use crate::route::KeySlots;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::scripts::spawn_between_scripts;
 use crate::storage::{store_imported_slots, sync_imported_keys};
+use crate::writes;
 
 const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the source node");
 
@@ -125,7 +126,7 @@ pub fn begin_import(
     if cluster.forget_offers(&slots) {
         replication.send_move_note(cluster, MoveNote::Dropped, &slots);
     }
-    keyspace::delete_slots(core, &slots);
+    writes::delete_slots(core, &slots);
     register_import(core, client.session(), name, source, slots);
     client.begin_import();
     client.reply_mut().ok();
@@ -205,7 +206,7 @@ pub fn run_import(
     let outcome = match (keys, command.run) {
         // As on a replica, only the source decides that a key has expired: it may have extended its life.
         (KeySlots::In(slot), Run::Data(_)) if import.slots.contains(slot) => {
-            keyspace::with_expired_keys(core, ExpiredKeys::Keep, |core| {
+            writes::with_expired_keys(core, ExpiredKeys::Keep, |core| {
                 core.call(client, command, args, Some(slot))
             })
         }

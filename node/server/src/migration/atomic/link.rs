@@ -9,12 +9,12 @@ use base::NodeId;
 use cluster::SlotSet;
 use resp::{ParsedReply, ReplyHeader};
 use runtime::executor;
+use tls::channel::Channel;
 
 use crate::core::Core;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::wire::{self, ReplyReader, SEND};
 use crate::process::settings;
-use crate::tls::channel::Channel;
 
 /// Minimum interval between keepalives.
 const KEEPALIVE: Duration = Duration::from_secs(1);

@@ -4,8 +4,8 @@ use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::keyspace;
 use crate::migration::migrate::{MigrateArgs, begin_migrate, extra_keys};
+use crate::{keyspace, writes};
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
 
@@ -22,7 +22,7 @@ pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     // Resharding tools get further keys of the slot moved along. The client did not name these keys, so it must have
     // permission for all keys.
     let extra = match call.client.may_run_everything() {
-        true => keyspace::in_database(core, db, |core| extra_keys(core, session, &args)),
+        true => writes::in_database(core, db, |core| extra_keys(core, session, &args)),
         false => Vec::new(),
     };
     let (keys, slot, now_ms) = (core.data.keys(), args.slot, core.env.now_ms());
@@ -38,7 +38,7 @@ pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if core.node.cannot_save() && core.cluster.migrating_to(slot).is_some() {
         return Err(NOT_SAVED);
     }
-    if !call.may_block || core.in_batch() {
+    if !call.may_block || core.propagation.in_batch() {
         return Err(IN_TRANSACTION);
     }
     let (context, proto) = (core.exec_context(call.client), call.client.proto());

@@ -5,9 +5,8 @@ use commands::{ClusterScan, CommandResult, Error, error};
 
 use crate::client::call::Call;
 use crate::cluster_node::handlers::slot_argument;
-use crate::cluster_node::route;
 use crate::core::Core;
-use crate::keyspace;
+use crate::{keyspace, route, writes};
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
@@ -23,7 +22,7 @@ pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         let Owner::Node(node) = cluster.owner(slot) else { return Err(route::NOT_SERVED) };
         return Err(route::moved(cluster, slot, node, call.client.transport()));
     }
-    keyspace::in_database(core, call.client.db(), |core| {
+    writes::in_database(core, call.client.db(), |core| {
         scan.run(
             core.data.keys(),
             |slot| serves(&core.cluster, slot),
@@ -86,7 +85,7 @@ fn delete(core: &mut Core, call: &mut Call<'_>, slots: &SlotSet) -> CommandResul
     if let Some(slot) = slots.iter().find(moves) {
         return Err(route::slot_migrating(slot));
     }
-    keyspace::delete_slots(core, slots);
+    writes::delete_slots(core, slots);
     core.blocked.all_written();
     call.client.reply_mut().ok();
     Ok(())

@@ -2,7 +2,7 @@
 //!
 //! A connection in use belongs to the task that uses it and is not listed here.
 
-use crate::tls::channel::Channel;
+use tls::channel::Channel;
 
 /// Maximum number of idle connections.
 const KEEP: usize = 64;

@@ -36,16 +36,16 @@ pub use self::cancel::{await_other_holder, report_keys};
 pub use self::reshard_tools::{extra_keys, note_listed_keys};
 pub use self::senders::close_replaced_senders;
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::core::Core;
-use crate::keyspace;
 use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::senders::Senders;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
+use crate::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::scripts::spawn_between_scripts;
+use crate::{keyspace, writes};
 
 /// The state of MIGRATE on a core.
 #[derive(Default)]
@@ -149,8 +149,8 @@ fn delete_arrived(core: &mut Core, job: &Job, outcome: &Outcome) {
             core.propagation.journal_mut().break_history();
         }
         core.propagation.mute_journal(stays_in_process);
-        keyspace::in_database(core, job.context.db, |core| {
-            keyspace::delete_migrated(core, job.context.session, *slot, &outcome.arrived)
+        writes::in_database(core, job.context.db, |core| {
+            writes::delete_migrated(core, job.context.session, *slot, &outcome.arrived)
         });
         core.propagation.mute_journal(false);
     }

@@ -13,13 +13,13 @@ use rdb::dump::Payload;
 use rdb::format::Family;
 use resp::{IntegerText, ParsedReply};
 use runtime::executor;
+use tls::channel::Channel;
 
 use crate::core::Core;
 use crate::migration::migrate::Job;
 use crate::migration::migrate::idle_connections::Connection;
 use crate::migration::wire::{Dumped, ReplyReader, SEND, command_buffers, dump_slice, write};
 use crate::process::settings;
-use crate::tls::channel::Channel;
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";

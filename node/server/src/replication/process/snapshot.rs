@@ -17,11 +17,11 @@ use rdb::joined::Joined;
 use runtime::executor;
 use store::Keyspace;
 
-use crate::cluster_node::route::migrates_to_sibling;
 use crate::core::Core;
 use crate::keyspace::snapshots::{Pull, SnapshotId};
 use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Filter;
+use crate::route::migrates_to_sibling;
 use crate::storage::{pause_after_key, slots_where};
 use crate::{migration, storage};
 

@@ -21,7 +21,7 @@ use runtime::log::warning;
 use self::members::{Joining, Review};
 use self::rounds::{Rounds, SILENCE_MS};
 use crate::client::held_replies::Source;
-use crate::client::sockets::drop_unconfirmed_replies;
+use crate::connections::sockets::drop_unconfirmed_replies;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::settings;

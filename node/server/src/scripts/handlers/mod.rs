@@ -10,10 +10,10 @@ use commands::CommandResult;
 use commands::table::ServerCommand;
 
 use crate::client::call::Call;
-use crate::client::handlers::describe;
-use crate::cluster_node::route::RouteFlags;
+use crate::connections::handlers::describe;
 use crate::core::Core;
 use crate::pubsub::monitor;
+use crate::route::RouteFlags;
 use crate::scripts::{Caller, run_script};
 
 /// EVAL, EVALSHA, FCALL and their read-only forms.

@@ -23,7 +23,6 @@ use runtime::log::{notice, warning};
 use runtime::storage::{self, block_on};
 
 use crate::core::Core;
-use crate::keyspace::{flush_all, with_expired_keys};
 use crate::process::env::Env;
 use crate::storage::aof::State;
 use crate::storage::aof::files::Folder;
@@ -32,6 +31,7 @@ use crate::storage::aof::tail::{self, Tail};
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
 use crate::storage::staged_load::StagedLoad;
 use crate::storage::streams;
+use crate::writes::{flush_all, with_expired_keys};
 
 /// Maximum length of a time slice.
 const SLICE: Duration = Duration::from_micros(200);

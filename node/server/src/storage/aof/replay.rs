@@ -9,10 +9,10 @@ use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
-use crate::cluster_node::route;
-use crate::cluster_node::route::KeySlots;
 use crate::core::Core;
 use crate::propagation::batch::is_empty_hdel;
+use crate::route;
+use crate::route::KeySlots;
 
 /// Runs the commands of one file in order.
 #[derive(Default)]

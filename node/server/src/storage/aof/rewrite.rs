@@ -57,7 +57,7 @@ pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
 
 /// Whether a snapshot would now have half of a transaction, or lack slots that are about to come back.
 fn must_wait(core: &mut Core) -> bool {
-    core.in_batch() || core.data.may_get_slots_back()
+    core.propagation.in_batch() || core.data.may_get_slots_back()
 }
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.

@@ -19,7 +19,6 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::keyspace::{delete_slots, remove_slots};
 use crate::storage::rdb::dumps::{Dump, Holding};
 use crate::storage::rdb::files::write_and_rename;
 use crate::storage::rdb::load::read_slots;
@@ -27,6 +26,7 @@ use crate::storage::rdb::ownership::{foreign_slots, has_keys_in};
 use crate::storage::rdb::search::Search;
 use crate::storage::snapshots::begin_snapshot;
 use crate::storage::{StagedLoad, is_in_process, rdb_file, slots_where, temporary_path};
+use crate::writes::{delete_slots, remove_slots};
 
 /// The time between two checks of what a starting core waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -82,9 +82,14 @@ fn log_of(command: ServerCommand, args: &Args<'_>) -> Result<LogReason, Error> {
 }
 
 /// SLOWLOG RESET, COMMANDLOG RESET type
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let reason = log_of(call.kind, call.args)?;
-    core.telemetry.commandlog.clear(reason);
-    call.client.reply_mut().ok();
+pub fn reset(
+    telemetry: &mut Telemetry,
+    command: ServerCommand,
+    args: &Args<'_>,
+    reply: &mut Reply,
+) -> CommandResult {
+    let reason = log_of(command, args)?;
+    telemetry.commandlog.clear(reason);
+    reply.ok();
     Ok(())
 }

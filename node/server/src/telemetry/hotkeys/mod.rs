@@ -4,7 +4,6 @@
 //! costs evenly. The commands of a transaction are recorded one by one. A script counts as one command with the keys it
 //! was given. On a replica the master's commands count as well. While tracking is off, it costs one branch per command.
 
-pub mod handlers;
 mod heavy_hitters;
 mod record;
 mod reply;

@@ -15,7 +15,7 @@ impl Telemetry {
     }
 
     /// Stops tracking and keeps the results.
-    pub(super) fn stop_hot_keys(&mut self, env: &Env) {
+    pub fn stop_hot_keys(&mut self, env: &Env) {
         self.hotkeys.stop(self.stats.net_bytes());
         env.location().release_tracking();
     }
@@ -47,5 +47,10 @@ impl Telemetry {
     fn track_keys(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, bytes_out: usize) {
         let cost = Cost { ns: start.elapsed_ns(), bytes: (args.request_len() + bytes_out) as u64 };
         self.hotkeys.record(command, args, cost);
+    }
+
+    /// Forgets the results.
+    pub fn reset_hot_keys(&mut self) {
+        self.hotkeys.reset();
     }
 }

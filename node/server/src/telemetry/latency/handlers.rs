@@ -46,12 +46,11 @@ pub fn history(latency: &Latency, args: &Args<'_>, reply: &mut Reply) {
 
 /// LATENCY RESET [event ...]: replies the number of events that were reset. A part of it replies their names instead,
 /// because several cores may have the same event and it must count once.
-pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let named = &call.args[2..];
+pub fn reset(telemetry: &mut Telemetry, args: &Args<'_>, is_part: bool, reply: &mut Reply) -> CommandResult {
+    let named = &args[2..];
     let is_named = |event: &str| named.iter().any(|name| name.eq_ignore_ascii_case(event.as_bytes()));
-    let gone = core.telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
-    let reply = call.client.reply_mut();
-    if call.part.is_some() {
+    let gone = telemetry.latency.reset_events(|event| named.is_empty() || is_named(event));
+    if is_part {
         reply.array(gone.len());
         gone.iter().for_each(|name| reply.bulk(name.as_bytes()));
     } else {

@@ -13,7 +13,6 @@
 //! The counters take 512 KiB, so they exist only while the statistics are on. While they are off, a request costs one
 //! branch.
 
-pub mod handlers;
 mod record;
 
 use base::{SLOT_COUNT, Slot};

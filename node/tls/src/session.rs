@@ -14,7 +14,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use socket2::SockRef;
 
-use crate::tls::certificate::VERSION_1;
+use crate::certificate::VERSION_1;
 
 /// The size of the buffer for decrypted bytes. A TLS record holds at most 16 KiB.
 const PORTION: usize = 64 * 1024;

@@ -17,11 +17,11 @@ pub const VERSION_1: &str = "it is an X.509 version 1 certificate, and version 3
 #[derive(Clone)]
 pub struct Certificate {
     /// The whole certificate.
-    pub(super) der: CertificateDer<'static>,
+    pub(crate) der: CertificateDer<'static>,
     /// Whether it lacks the version field, which version 2 introduced.
-    pub(super) is_version_1: bool,
+    pub(crate) is_version_1: bool,
     /// The serial number in hex digits, as OpenSSL prints it.
-    pub(super) serial: String,
+    pub(crate) serial: String,
     file: PathBuf,
     issuer: Vec<u8>,
     subject: Vec<u8>,
@@ -81,6 +81,11 @@ impl Certificate {
             _ => return None,
         };
         Some(format!("The certificate {} in {} {fault}", self.serial, self.file.display()))
+    }
+
+    /// The serial number, in hex digits.
+    pub fn serial(&self) -> &str {
+        &self.serial
     }
 }
 

@@ -4,12 +4,12 @@
 //! what arrives during a handshake is kept, and each iteration of the event loop handles only a part of it.
 
 use runtime::clock::TscInstant;
+use tls::session::TlsSession;
 
 use crate::client::connection::Client;
-use crate::client::sockets::put_back;
-use crate::client::sockets::receive::run_encrypted;
+use crate::connections::sockets::put_back;
+use crate::connections::sockets::receive::run_encrypted;
 use crate::core::Core;
-use crate::tls::session::TlsSession;
 
 /// No further handshake is continued in an iteration after this time, in nanoseconds.
 const TURN_NS: u64 = 500_000;
@@ -28,11 +28,11 @@ pub(super) fn receive_encrypted(
         return run_encrypted(core, client, secure, data);
     }
     if secure.kept_len() == 0 {
-        core.clients.handshakes.push_back(client.session());
+        core.clients.queue_handshake(client.session());
     }
     secure.keep(data);
     let is_too_much = secure.kept_len() > KEPT_MAX;
-    client.endpoint.secure = Some(secure);
+    client.put_tls(secure);
     if is_too_much {
         run_kept(core, client);
     }
@@ -40,7 +40,7 @@ pub(super) fn receive_encrypted(
 
 /// Handles the bytes that were kept for a client, if there are any.
 pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
-    if let Some(mut secure) = client.endpoint.secure.take_if(|secure| secure.kept_len() > 0) {
+    if let Some(mut secure) = client.take_tls_with_kept_bytes() {
         core.clients.ensure_reply_buffer(client);
         let kept = secure.take_kept();
         run_encrypted(core, client, secure, &kept);
@@ -51,7 +51,7 @@ pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
 #[inline]
 pub fn continue_handshakes(core: &mut Core) {
     let mut start = None;
-    while let Some(session) = core.clients.handshakes.pop_front() {
+    while let Some(session) = core.clients.next_handshake() {
         let start = *start.get_or_insert_with(TscInstant::now);
         let Some(mut client) = core.clients.take(session) else { continue };
         if !client.is_closed() {

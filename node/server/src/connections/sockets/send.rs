@@ -11,8 +11,8 @@ use runtime::ring::{ClientRing, Completion, Op, Token};
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing};
 use crate::client::held_replies::{HeldReplies, Source};
-use crate::client::limits::{check_output, count_client};
-use crate::client::sockets::put_back;
+use crate::connections::limits::{check_output, count_client};
+use crate::connections::sockets::put_back;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::frame;
@@ -28,9 +28,6 @@ const DELAY_QUIET: Duration = Duration::from_micros(500);
 /// The same for the replies before that of EXEC, which tell a client nothing.
 const DELAY_OF_QUEUED: Duration = Duration::from_millis(10);
 
-/// Replies of more bytes are not delayed.
-const DELAY_BYTES: usize = 16 * 1024;
-
 /// Handles completed sends. That must happen before anything else looks at the pending output of clients.
 #[inline]
 pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completion]) {
@@ -38,8 +35,7 @@ pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completi
         sent(core, ring, completion.token, completion.result);
     }
     while let Some(token) = ring.next_sent() {
-        let client = core.clients.table.peek(token.index, token.generation);
-        if let Some(bytes) = client.and_then(Client::sent_at_once) {
+        if let Some(bytes) = core.clients.sent_at_once(token) {
             sent(core, ring, token, bytes as i32);
         }
     }
@@ -48,7 +44,7 @@ pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completi
 fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
     let now_ms = core.env.now_ms();
     let Core { clients, telemetry, .. } = core;
-    let Some(mut client) = clients.table.take(token.index, token.generation) else { return };
+    let Some(mut client) = clients.take_by_token(token) else { return };
     telemetry.count_write(result.max(0) as u64, client.is_replica());
     if let Some(buffer) = client.finish_send(result, ring, now_ms) {
         clients.give_buffer(buffer);
@@ -83,15 +79,13 @@ impl Flusher {
     /// began at `start`. It `is_quiet` if nothing has arrived in it.
     pub fn flush(&mut self, core: &mut Core, ring: &mut ClientRing, start: TscInstant, is_quiet: bool) {
         release_held_replies(core);
-        let mut queue = std::mem::take(&mut core.clients.flush_queue);
+        let mut queue = core.clients.take_flush_queue();
         for index in queue.drain(..) {
             self.flush_client(core, ring, index, start);
         }
         core.clients.evict_clients(&core.env, &mut core.telemetry);
         let now_ms = core.env.now_ms();
-        // Clients may have been queued meanwhile.
-        queue.append(&mut core.clients.flush_queue);
-        core.clients.flush_queue = queue;
+        core.clients.reuse_flush_queue(queue);
         let limits_ns = [if is_quiet { 0 } else { DELAY_NS }, DELAY_OF_QUEUED.as_nanos() as u64];
         for (delayed, limit_ns) in [&mut self.delayed, &mut self.before_exec].into_iter().zip(limits_ns) {
             while let Some(&(index, since)) = delayed.front() {
@@ -126,7 +120,7 @@ impl Flusher {
         let Some(client) = clients.get_mut(index) else { return };
         let is_replica = client.is_replica();
         // It was queued after waiting clients were resumed, and its requests may have been waiting for that.
-        if std::mem::take(&mut client.queued) && client.has_input() {
+        if client.leave_flush_queue() && client.has_input() {
             clients.queue_flush(index);
         }
         check_output(core, index);
@@ -159,36 +153,6 @@ impl Flusher {
                 self.closed.insert(index);
             }
         }
-    }
-}
-
-impl Client {
-    #[inline]
-    fn send_or_hold(&mut self, held: &mut HeldReplies, ring: &mut ClientRing, now_ms: u64) {
-        // The replies to a client that only reads acknowledge nothing.
-        match held.waits_for(Source::Senders) && !self.has_used(WRITE | MAY_REPLICATE) {
-            true => held.ignoring(Source::Senders, |held| self.hold_replies(held)),
-            false => self.hold_replies(held),
-        }
-        self.start_send(ring, now_ms);
-    }
-
-    /// Whether its replies are better delayed, because siblings run further commands of its pipeline. Their replies usually
-    /// arrive soon, and one send costs less than two.
-    #[inline]
-    fn expects_more_replies(&self) -> bool {
-        self.has_reply_queue()
-            && !self.awaits_sibling()
-            && self.is_open()
-            && self.ready().len() <= DELAY_BYTES
-            && !self.has_released_replies()
-    }
-}
-
-impl Clients {
-    /// Tells TLS clients that the end of their connections is intended, at the end of the process.
-    pub fn end_tls_sessions(&mut self) {
-        self.table.iter_mut().filter(|client| client.endpoint.secure.is_some()).for_each(Client::shut);
     }
 }
 

@@ -6,7 +6,7 @@ use commands::{Args, Error, error};
 use resp::parse_integer;
 
 use crate::client::connection::{Client, Role};
-use crate::client::handlers::describe;
+use crate::connections::handlers::describe;
 use crate::core::Core;
 
 /// The letters of the field `flags` in Valkey.
@@ -53,7 +53,7 @@ impl<'a> Filter<'a> {
                         wanted_ids.extend(ids);
                         continue;
                     }
-                    Box::new(move |client| ids.contains(&(client.id as i64)))
+                    Box::new(move |client| ids.contains(&(client.id() as i64)))
                 }
                 "maxage" | "idle" if !wanted => return Err(error::SYNTAX),
                 _ => test(core, name, value)?,
@@ -66,7 +66,7 @@ impl<'a> Filter<'a> {
         if !wanted_ids.is_empty() {
             filter
                 .tests
-                .push(("id".to_owned(), Box::new(move |client| wanted_ids.contains(&(client.id as i64)))));
+                .push(("id".to_owned(), Box::new(move |client| wanted_ids.contains(&(client.id() as i64)))));
         }
         Ok(filter)
     }
@@ -87,32 +87,31 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
     };
     let consists_of = move |letters: &[u8]| value.iter().all(|letter| letters.contains(letter));
     Ok(match name {
-        "addr" => Box::new(move |client| client.endpoint.peer.as_bytes() == value),
-        "laddr" => Box::new(move |client| client.endpoint.local.as_bytes() == value),
+        "addr" => Box::new(move |client| client.peer().as_bytes() == value),
+        "laddr" => Box::new(move |client| client.local().as_bytes() == value),
         "ip" => Box::new(move |client| {
             client
-                .endpoint
-                .peer
+                .peer()
                 .rsplit_once(':')
                 .is_some_and(|(ip, _)| ip.trim_matches(['[', ']']).as_bytes() == value)
         }),
-        "name" => Box::new(move |client| client.options.name == value),
-        "lib-name" => Box::new(move |client| client.options.lib_name == value),
-        "lib-ver" => Box::new(move |client| client.options.lib_version == value),
-        "user" if core.access.users.get(value).is_some() => {
+        "name" => Box::new(move |client| client.name() == value),
+        "lib-name" => Box::new(move |client| client.lib_name() == value),
+        "lib-ver" => Box::new(move |client| client.lib_version() == value),
+        "user" if core.access.users().get(value).is_some() => {
             Box::new(move |client| client.user().name() == value)
         }
         "user" => return Err(Error::text(format!("ERR No such user '{shown}'"))),
         "flags" if consists_of(FLAGS) => {
             Box::new(move |client| consists_of(describe::flags(core, client).as_bytes()))
         }
-        "capa" if consists_of(b"r") => Box::new(move |client| client.options.redirects || value.is_empty()),
+        "capa" if consists_of(b"r") => Box::new(move |client| client.takes_redirects() || value.is_empty()),
         "flags" | "capa" => {
             return Err(Error::text(format!("ERR Unknown {name} found in the provided filter: {shown}")));
         }
         "db" => {
             let db = number("DB")?;
-            Box::new(move |client| i64::from(client.options.db) == db)
+            Box::new(move |client| i64::from(client.db()) == db)
         }
         "maxage" | "idle" => {
             let seconds = u64::try_from(number(name)?).ok().filter(|seconds| *seconds > 0);
@@ -121,14 +120,14 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
             let (until_ms, is_idle) =
                 (core.env.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| {
-                until_ms >= if is_idle { client.idle_since_ms() } else { client.activity.created_ms }
+                until_ms >= if is_idle { client.idle_since_ms() } else { client.created_ms() }
             })
         }
         "type" => match &value.to_ascii_lowercase()[..] {
-            b"normal" => Box::new(|client| !client.options.subscriber && client.role == Role::Client),
-            b"pubsub" => Box::new(|client| client.options.subscriber),
-            b"master" | b"primary" => Box::new(|client| client.role == Role::Master),
-            b"replica" | b"slave" => Box::new(|client| client.role == Role::Replica),
+            b"normal" => Box::new(|client| !client.is_subscriber() && client.role() == Role::Client),
+            b"pubsub" => Box::new(|client| client.is_subscriber()),
+            b"master" | b"primary" => Box::new(|client| client.role() == Role::Master),
+            b"replica" | b"slave" => Box::new(|client| client.role() == Role::Replica),
             _ => return Err(Error::text(format!("ERR Unknown client type '{shown}'"))),
         },
         _ => return Err(error::SYNTAX),

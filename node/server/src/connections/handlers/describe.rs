@@ -35,21 +35,22 @@ pub fn describe(core: &Core, client: &Client) -> String {
         queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
     let argument_bytes: usize =
         core.blocked.get(session).map_or(0, |blocked| blocked.args().iter().map(|arg| arg.len()).sum());
-    let (input, input_memory) = client.input.as_ref().map_or((0, 0), |input| (input.len(), input.memory()));
-    let sending = client.sending.as_ref().map_or(0, |sending| sending.len());
+    let (input, input_memory) = (client.input_len(), client.input_memory());
+    let sending = client.sending_len();
     let overflow = client.unsent().saturating_sub(REPLY_BUFFER);
     let subscriptions = |kind| core.pubsub.number(client.index(), kind);
+    let (bytes_in, bytes_out, commands) = client.totals();
     let last = client.last_command();
     let mut line = Line(Vec::with_capacity(400));
-    line.number("id", client.id);
-    line.text("addr", &*client.endpoint.peer);
-    line.text("laddr", &*client.endpoint.local);
+    line.number("id", client.id());
+    line.text("addr", client.peer());
+    line.text("laddr", client.local());
     line.number("fd", client.fd());
-    line.text("name", &client.options.name);
-    line.number("age", seconds_since(client.activity.created_ms));
+    line.text("name", client.name());
+    line.number("age", seconds_since(client.created_ms()));
     line.number("idle", seconds_since(client.idle_since_ms()));
     line.text("flags", flags(core, client));
-    line.number("db", client.options.db);
+    line.number("db", client.db());
     line.number("sub", subscriptions(Kind::Channel));
     line.number("psub", subscriptions(Kind::Pattern));
     line.number("ssub", subscriptions(Kind::Shard));
@@ -74,11 +75,11 @@ pub fn describe(core: &Core, client: &Client) -> String {
     line.text("user", client.user().name());
     line.number("redir", core.tracking.redirection(client.index()));
     line.number("resp", if client.proto() == Proto::Resp3 { 3 } else { 2 });
-    line.text("lib-name", &client.options.lib_name);
-    line.text("lib-ver", &client.options.lib_version);
-    line.number("tot-net-in", client.activity.bytes_in);
-    line.number("tot-net-out", client.activity.bytes_out);
-    line.number("tot-cmds", client.activity.commands);
+    line.text("lib-name", client.lib_name());
+    line.text("lib-ver", client.lib_version());
+    line.number("tot-net-in", bytes_in);
+    line.number("tot-net-out", bytes_out);
+    line.number("tot-cmds", commands);
     String::from_utf8(line.0).unwrap_or_else(|other| String::from_utf8_lossy(other.as_bytes()).into_owned())
 }
 
@@ -87,22 +88,22 @@ pub fn flags(core: &Core, client: &Client) -> String {
     let watch_broken = core.watch.is_dirty(client.session());
     let tracking = core.tracking.of(client.index());
     let letters = [
-        (client.role == Role::Replica, 'S'),
-        (client.role == Role::Master, 'M'),
-        (client.options.monitor, 'O'),
-        (client.options.subscriber, 'P'),
+        (client.role() == Role::Replica, 'S'),
+        (client.role() == Role::Master, 'M'),
+        (client.is_monitor(), 'O'),
+        (client.is_subscriber(), 'P'),
         (client.in_multi(), 'x'),
         (client.is_waiting(), 'b'),
         (tracking.is_some(), 't'),
         (tracking.is_some_and(|tracking| tracking.has_broken_redirect()), 'R'),
         (tracking.is_some_and(|tracking| tracking.is_broadcasting()), 'B'),
         (watch_broken, 'd'),
-        (client.closing == Closing::AfterReply, 'c'),
-        (client.closing == Closing::Now, 'A'),
-        (client.endpoint.listener.is_unix(), 'U'),
-        (client.options.readonly, 'r'),
-        (client.options.no_evict, 'e'),
-        (client.options.no_touch, 'T'),
+        (client.closing() == Closing::AfterReply, 'c'),
+        (client.closing() == Closing::Now, 'A'),
+        (client.listener().is_unix(), 'U'),
+        (client.is_readonly(), 'r'),
+        (!client.is_evictable(), 'e'),
+        (client.is_no_touch(), 'T'),
     ];
     let set: String = letters.iter().filter(|(holds, _)| *holds).map(|(_, letter)| *letter).collect();
     if set.is_empty() { "N".to_owned() } else { set }

@@ -1,6 +1,4 @@
-//! DEBUG subcommands for keys: show internals, create many keys. `digest` has DEBUG DIGEST.
-
-pub mod digest;
+//! DEBUG subcommands for keys: show internals, create many keys.
 
 use std::fmt::Write as _;
 
@@ -13,7 +11,8 @@ use store::{DbIndex, EntryRef, Keyspace};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::keyspace::{Data, in_database};
+use crate::keyspace::Data;
+use crate::writes::in_database;
 
 const BAD_THRESHOLD: Error =
     Error::new("ERR argument must be a memory value bigger than 1 and smaller than 4gb");

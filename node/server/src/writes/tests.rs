@@ -8,8 +8,8 @@ use store::types::Limits;
 use store::types::hash::{ALL, Expiry, Hash};
 
 use crate::core::Core;
-use crate::keyspace::expiry::expire_some;
-use crate::keyspace::{delete_slots, in_database, key_exists};
+use crate::writes::expiry::expire_some;
+use crate::writes::{delete_slots, in_database, key_exists};
 
 /// Whether a transaction of `client` runs.
 fn exec_runs(core: &mut Core, client: u32) -> bool {
@@ -63,12 +63,12 @@ fn active_expiry_goes_on_for_expired_fields_and_reaches_every_database() {
         for key in (0..20_000).map(|number| number.to_string().into_bytes()) {
             let mut hash = Hash::new();
             hash.set(b"field", b"value", Expiry::At(1), ALL, &Limits::default());
-            core.data.keys.set(key_slot(&key), &key, hash.into(), None);
+            core.data.keys_mut().set(key_slot(&key), &key, hash.into(), None);
         }
     });
     // A slice may end before it is the turn of that database.
     let mut slice = || expire_some(&mut core, &mut Duration::default()).is_some();
     assert!((0..100).any(|_| slice()));
     (0..100).for_each(|_| while slice() {});
-    assert_eq!(core.data.keys.sum(store::Keyspace::len), 1);
+    assert_eq!(core.data.keys().sum(store::Keyspace::len), 1);
 }

@@ -16,7 +16,7 @@ use runtime::executor;
 use runtime::executor::Stream;
 use rustls::{ClientConfig, ServerConfig};
 
-use crate::tls::session::TlsSession;
+use crate::session::TlsSession;
 
 /// The size of a read of encrypted bytes.
 const WIRE_BYTES: usize = 32 * 1024;

@@ -1,5 +1,4 @@
-//! Commands about the client's own connection: AUTH, HELLO, PING, ECHO, QUIT, SELECT, READONLY, READWRITE,
-//! ASKING.
+//! AUTH, HELLO and SELECT.
 
 use acl::Password;
 use base::NodeId;
@@ -8,7 +7,8 @@ use commands::{CommandResult, Error, Origin, error};
 use resp::{Proto, Reply, parse_integer};
 
 use crate::client::call::Call;
-use crate::client::permissions;
+use crate::client::handlers::check_name;
+use crate::connections::permissions;
 use crate::core::Core;
 use crate::process::REDIS_VERSION;
 use crate::replication::process::first_replica_core;
@@ -26,8 +26,6 @@ const HELLO_NEEDS_AUTH: Error = Error::new(
     "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> \
      <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
 );
-
-const BAD_NAME: Error = Error::new("ERR Client names cannot contain spaces, newlines or special characters.");
 
 const NO_SUCH_DB: Error = Error::new("ERR SELECT is not allowed in cluster mode");
 
@@ -48,7 +46,7 @@ pub fn auth(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         true => permissions::log_in_node(core, call.client, user),
         false => log_in(core, call, user, password)?,
     }
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -96,9 +94,9 @@ pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(HELLO_NEEDS_AUTH);
     }
     if let Some(index) = options.name {
-        call.client.options.name = args.to_bytes(index);
+        call.client.set_name(args.to_bytes(index));
     }
-    call.client.reply.proto = proto;
+    call.client.reply_mut().proto = proto;
     let Core { env, cluster, .. } = &*core;
     let is_replica = match call.client.is_ingress() {
         true => first_replica_core(cluster).is_some() || env.config().master_address().is_some(),
@@ -106,7 +104,7 @@ pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     let (id, role) = (call.client.id(), if is_replica { "replica" } else { "master" });
     let mode = if call.client.origin() == Origin::Ingress { "standalone" } else { "cluster" };
-    describe_server(&mut call.client.reply, id, mode, role, &env.config().general.availability_zone);
+    describe_server(call.client.reply_mut(), id, mode, role, &env.config().general.availability_zone);
     Ok(())
 }
 
@@ -132,39 +130,6 @@ fn describe_server(reply: &mut Reply, id: u64, mode: &str, role: &str, zone: &st
     }
 }
 
-/// Checks a name or other attribute of a client: printable ASCII without spaces.
-pub fn check_name(name: &[u8]) -> Result<(), Error> {
-    if name.iter().all(|b| (b'!'..=b'~').contains(b)) { Ok(()) } else { Err(BAD_NAME) }
-}
-
-/// PING [message]. A RESP2 client with subscriptions gets an array, in the form of a pub/sub message.
-pub fn ping(call: &mut Call<'_>) -> CommandResult {
-    match call.args.len() {
-        1 | 2 if call.client.options.subscriber && call.client.proto() == Proto::Resp2 => {
-            call.client.reply.array(2);
-            call.client.reply.bulk(b"pong");
-            call.client.reply.bulk(call.args.get(1).copied().unwrap_or_default());
-        }
-        1 => call.client.reply.simple("PONG"),
-        2 => call.client.reply.bulk(call.args[1]),
-        _ => return Err(error::wrong_arity("ping")),
-    }
-    Ok(())
-}
-
-/// ECHO message
-pub fn echo(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.bulk(call.args[1]);
-    Ok(())
-}
-
-/// QUIT
-pub fn quit(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.ok();
-    call.client.close_after_reply();
-    Ok(())
-}
-
 /// SELECT index
 pub fn select(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (settings, number) = (core.data.settings(), call.args.integer(1)?);
@@ -176,28 +141,7 @@ pub fn select(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if settings.lacks_databases(origin) && (1..16).contains(&number) {
         return Err(NO_SUCH_DB);
     }
-    call.client.options.db = settings.database(origin, number)?;
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// READONLY
-pub fn readonly(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.readonly = true;
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// READWRITE
-pub fn readwrite(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.readonly = false;
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// ASKING
-pub fn asking(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.asking = true;
-    call.client.reply.ok();
+    call.client.select(settings.database(origin, number)?);
+    call.client.reply_mut().ok();
     Ok(())
 }

@@ -1,9 +1,8 @@
 //! The connections in INFO and MEMORY STATS.
 
 use crate::client::connection::Client;
-use crate::client::handlers::describe::memory_of;
 use crate::client::pause::{Pause, PauseReason, PauseScope};
-use crate::client::wait::Wait;
+use crate::connections::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::telemetry::Fields;
 
@@ -34,8 +33,7 @@ impl ClientTotals {
         for client in clients.iter().chain(running) {
             totals.count += 1;
             totals.replicas += u64::from(client.is_replica());
-            totals.waiting +=
-                u64::from(client.wait == Wait::Postponed || client.awaits_replicas_of_process());
+            totals.waiting += u64::from(client.counts_as_blocked());
             totals.memory += memory_of(core, client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
             totals.longest_output = totals.longest_output.max(client.unsent() as u64);
@@ -59,21 +57,4 @@ pub fn add_usage(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
     fields.max("client_recent_max_input_buffer", totals.longest_input);
     fields.max("client_recent_max_output_buffer", totals.longest_output);
     fields.sum("blocked_clients", waiting as u64 + totals.waiting);
-}
-
-impl Pause {
-    /// The pause, with the names of Valkey.
-    pub fn add_fields(&self, now_ms: u64, fields: &mut Fields) {
-        let pause = self.strictest(now_ms);
-        let reason = pause.map_or("none", |(reason, ..)| match reason {
-            PauseReason::Client => "client_pause",
-            PauseReason::Failover | PauseReason::ProcessFailover => "failover_in_progress",
-            PauseReason::Shutdown => "shutdown_in_progress",
-        });
-        let actions =
-            pause.map_or("none", |(_, scope, _)| if scope == PauseScope::Writes { "write" } else { "all" });
-        fields.first("paused_reason", reason);
-        fields.first("paused_actions", actions);
-        fields.first("paused_timeout_milliseconds", pause.map_or(0, |(.., until_ms)| until_ms - now_ms));
-    }
 }

@@ -10,16 +10,16 @@ use runtime::clock;
 use rustls::RootCertStore;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use crate::tls::certificate::{Certificate, VERSION_1, complete_chain};
-use crate::tls::keys;
+use crate::certificate::{Certificate, VERSION_1, complete_chain};
+use crate::keys;
 
 /// A certificate with its chain and its key.
 #[derive(Clone)]
 pub struct Identity {
     /// The certificate, then the intermediate ones.
-    pub(super) chain: Vec<Certificate>,
+    pub(crate) chain: Vec<Certificate>,
     /// The same with the key, for rustls.
-    pub(super) resolver: Arc<SingleCertAndKey>,
+    pub(crate) resolver: Arc<SingleCertAndKey>,
 }
 
 impl Identity {
@@ -73,9 +73,9 @@ impl Identity {
 #[derive(Default)]
 pub struct Authorities {
     /// All that could be read.
-    pub(super) certificates: Vec<Certificate>,
+    pub(crate) certificates: Vec<Certificate>,
     /// What was passed over.
-    pub(super) warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// Why the file or the folder cannot be read. A server that checks no certificates runs without them.
     error: Option<String>,
 }

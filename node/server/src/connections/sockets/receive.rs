@@ -3,38 +3,35 @@
 use base::probe::{self, Mark};
 use runtime::log::verbose;
 use runtime::ring::{ClientRing, Completion, Op};
+use tls::session::TlsSession;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::sockets::handshakes::{receive_encrypted, run_kept};
-use crate::client::sockets::put_back;
+use crate::connections::sockets::handshakes::{receive_encrypted, run_kept};
+use crate::connections::sockets::put_back;
 use crate::core::Core;
-use crate::tls::session::TlsSession;
 
 /// Handles the completion of a receive.
 #[inline]
 pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion) {
     let token = completion.token;
     let Core { clients, telemetry, .. } = core;
-    let Some(mut client) = clients.table.take(token.index, token.generation) else {
+    let Some(mut client) = clients.take_by_token(token) else {
         return ring.release(completion);
     };
-    client.endpoint.receiving = completion.more;
+    client.note_received(completion);
     if completion.result > 0 {
         telemetry.count_read();
         clients.ensure_reply_buffer(&mut client);
-        match client.endpoint.secure.take() {
+        match client.take_tls() {
             None => core.receive(&mut client, ring.bytes(completion)),
             Some(secure) => receive_encrypted(core, &mut client, secure, ring.bytes(completion)),
         }
         ring.release(completion);
-        if !client.endpoint.recv_paused && core.has_received_enough(&client) {
-            client.endpoint.recv_paused = true;
-            if completion.more {
-                ring.cancel_recv(token, client.fd());
-            }
+        if !client.is_receiving_paused() && core.has_received_enough(&client) {
+            client.pause_receiving(ring, completion);
         }
-        if !completion.more && !client.is_closed() && !client.endpoint.recv_paused {
+        if !completion.more && !client.is_closed() && !client.is_receiving_paused() {
             client.start_receive(ring);
         }
     } else if matches!(-completion.result, libc::ENOBUFS | libc::ECANCELED) && !client.is_closed() {
@@ -42,7 +39,7 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
         // Either the receive was cancelled to pause the client, or all receive buffers were in use. They are free
         // again by now. The master, or a client in the middle of a long request, may have used them all and would do
         // so again, so it comes after the others.
-        match client.endpoint.recv_paused {
+        match client.is_receiving_paused() {
             true => {}
             false if client.has_input() || client.is_master() => clients.start_receiving(client.index()),
             false => client.start_receive(ring),
@@ -61,7 +58,7 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
 /// Decrypts received bytes and runs the requests in them.
 pub(super) fn run_encrypted(core: &mut Core, client: &mut Client, mut secure: Box<TlsSession>, data: &[u8]) {
     let fed = secure.feed(data, &mut |plain| core.receive(client, plain));
-    client.endpoint.secure = Some(secure);
+    client.put_tls(secure);
     match fed {
         Ok(true) => {}
         Ok(false) => client.peer_closed(),
@@ -70,24 +67,5 @@ pub(super) fn run_encrypted(core: &mut Core, client: &mut Client, mut secure: Bo
             // The TLS alert that reports the error is still to be sent.
             client.close_after_reply();
         }
-    }
-}
-
-impl Clients {
-    /// Starts to receive from connections that the core opened itself, that were paused, or that were put behind others.
-    #[inline]
-    pub fn start_receives(&mut self, ring: &mut ClientRing) {
-        while let Some(index) = self.recv_rearm.pop() {
-            if let Some(client) = self.get_mut(index) {
-                client.start_receive(ring);
-            }
-        }
-    }
-}
-
-impl Client {
-    pub(super) fn start_receive(&mut self, ring: &mut ClientRing) {
-        self.endpoint.receiving = true;
-        ring.recv(self.token(Op::Recv), self.fd());
     }
 }

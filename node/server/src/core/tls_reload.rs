@@ -10,25 +10,6 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::process::env::Env;
-use crate::tls;
-
-impl tls::Settings {
-    /// Uses `settings` for new connections. Files that do not fit, such as a new certificate beside the old key, change
-    /// nothing.
-    pub fn adopt(&mut self, env: &Env, settings: Result<tls::Settings, String>) {
-        match settings {
-            Ok(settings) => {
-                if env.index() == 0 {
-                    let new = settings.warnings.difference(&self.warnings);
-                    new.for_each(|text| warning!("{text}"));
-                }
-                *self = settings;
-            }
-            Err(e) if env.index() == 0 => warning!("Keeping the previous TLS configuration: {e}"),
-            Err(_) => {}
-        }
-    }
-}
 
 /// Looks for changed files, if it is time.
 pub fn reload_if_due(core: &mut Core, is_loading: bool) {
@@ -40,14 +21,13 @@ pub fn reload_if_due(core: &mut Core, is_loading: bool) {
     let Core { env, tls, .. } = core;
     let now_ms = env.process().clock().uptime_ms();
     let interval_ms = u64::from(env.config().tls.auto_reload_interval) * 1000;
-    if interval_ms != 0 && tls.fingerprint.is_some() && now_ms >= tls.compared_ms + interval_ms {
-        tls.compared_ms = now_ms;
+    if tls.begin_comparison(now_ms, interval_ms) {
         core.spawn(reload);
     }
 }
 
 async fn reload_on_request(core: Rc<RefCell<Core>>) {
-    if core.borrow_mut().tls.fingerprint.is_some() {
+    if core.borrow_mut().tls.known_files().is_some() {
         reload(core.clone()).await;
     }
     core.borrow_mut().env.process().reload().end();
@@ -57,10 +37,10 @@ async fn reload(core: Rc<RefCell<Core>>) {
     let (config, version, known) = {
         let core = &mut *core.borrow_mut();
         let Core { env, tls, .. } = core;
-        (env.config().clone(), env.config_version(), tls.fingerprint)
+        (env.config().clone(), env.config_version(), tls.known_files())
     };
     let changed = executor::run_on_helper(move || {
-        let found = Some(tls::files::fingerprint(&config.tls));
+        let found = Some(tls::fingerprint(&config.tls));
         (found != known).then(|| (found, tls::settings(&config)))
     });
     let Some((found, settings)) = changed.await else { return };
@@ -72,6 +52,6 @@ async fn reload(core: Rc<RefCell<Core>>) {
         notice!("TLS materials reloaded successfully");
     }
     // Files that do not fit are reported once, and tried again when they change.
-    core.tls.fingerprint = found;
-    core.tls.adopt(&core.env, settings);
+    core.tls.note_files(found);
+    core.tls.adopt(settings, core.env.index() == 0);
 }

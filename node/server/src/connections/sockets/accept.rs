@@ -18,10 +18,10 @@ use runtime::executor;
 use runtime::log::{verbose, warning};
 use runtime::ring::{ClientRing, Completion, Op, Token};
 use socket2::SockRef;
+use tls::session::TlsSession;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::endpoint::Endpoint;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -29,7 +29,6 @@ use crate::process::descriptors;
 use crate::process::env::Env;
 use crate::process::listen::addresses;
 use crate::process::listeners::{Listener, ListenerKind, Listeners};
-use crate::tls::session::TlsSession;
 
 /// Begins with the text of Redis, which users search for.
 const DENIED: &str = "-DENIED Redis is running in protected mode because protected mode is enabled and no password is \
@@ -181,17 +180,14 @@ pub fn admit(core: &mut Core, kind: ListenerKind, needs_tls: bool, socket: Owned
         core.telemetry.count_remote_connection(own_cpu.is_some() && incoming_cpu(&socket) == own_cpu);
     }
     verbose!("Accepted {peer}");
-    let endpoint = Endpoint::new(socket, kind, &peer, &local);
-    let mut client = Client::new(endpoint, core.access.default_login(), core.env.now_ms());
+    let mut client = Client::accepted(socket, kind, &peer, &local, &core.access, core.env.now_ms());
     if needs_tls {
         let Some(secure) = core.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
             return;
         };
-        client.endpoint.secure = Some(Box::new(secure));
-        client.endpoint.tls = true;
+        client.begin_tls(secure);
     }
-    let index = core.clients.table.insert(Box::new(client));
-    core.clients.start_receiving(index);
+    core.clients.add(client);
     core.env.process().client_moves().set_clients(core.env.index(), core.clients.count());
 }
 

@@ -6,10 +6,9 @@ use resp::{Reply, parse_integer};
 use crate::blocking::{self};
 use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::handlers::filter::Filter;
-use crate::client::handlers::{connection, describe};
-use crate::client::options::ReplyMode;
 use crate::client::pause::{PauseReason, PauseScope};
+use crate::connections::handlers::filter::Filter;
+use crate::connections::handlers::{connection, describe};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
@@ -21,16 +20,10 @@ const BAD_PAUSE: Error = Error::new("ERR timeout is not an integer or out of ran
 
 const NEGATIVE_PAUSE: Error = Error::new("ERR timeout is negative");
 
-/// CLIENT ID
-pub fn id(call: &mut Call<'_>) -> CommandResult {
-    call.client.reply.integer(call.client.id as i64);
-    Ok(())
-}
-
 /// CLIENT INFO
 pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let line = describe::describe(core, call.client) + "\n";
-    call.client.reply.verbatim("txt", &line);
+    call.client.reply_mut().verbatim("txt", &line);
     Ok(())
 }
 
@@ -40,7 +33,7 @@ pub fn lines(core: &Core, running: Option<&Client>, args: &Args<'_>) -> Result<V
     let filter = Filter::parse(core, args)?;
     let running = running.filter(|_| filter.skips_caller != Some(true));
     let clients = core.clients.iter().chain(running).filter(|client| filter.matches(client));
-    Ok(clients.map(|client| (client.id, describe::describe(core, client))).collect())
+    Ok(clients.map(|client| (client.id(), describe::describe(core, client))).collect())
 }
 
 /// Writes the reply of CLIENT LIST, the oldest connection first.
@@ -59,7 +52,7 @@ fn kill_filter<'a>(core: &'a Core, args: &[&'a [u8]]) -> Result<Filter<'a>, Erro
 /// Closes `client` if a CLIENT KILL has named it while it was waiting for another core's transaction.
 #[inline]
 pub fn apply_missed_kills(core: &mut Core, client: &mut Client) {
-    while let Some(words) = core.clients.missed_kills.pop() {
+    while let Some(words) = core.clients.next_missed_kill() {
         let words = Vec::from_iter(words.iter().map(Vec::as_slice));
         if kill_filter(core, &words).is_ok_and(|filter| filter.matches(client)) {
             client.shut();
@@ -79,7 +72,7 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     drop(filter);
     let clients = &mut core.clients;
     if call.client.is_internal() && clients.iter().count() < clients.count() {
-        clients.missed_kills.push(args.iter().map(|word| word.to_vec()).collect());
+        clients.note_missed_kill(args);
     }
     // The master of the whole process is in no table of clients.
     let names_master =
@@ -101,106 +94,9 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     match (old_form, killed) {
         (true, 0) => return Err(NO_SUCH_CLIENT),
-        (true, _) => call.client.reply.ok(),
-        (false, _) => call.client.reply.integer(killed),
+        (true, _) => call.client.reply_mut().ok(),
+        (false, _) => call.client.reply_mut().integer(killed),
     }
-    Ok(())
-}
-
-/// CLIENT IMPORT-SOURCE ON | OFF. This server is never in import mode.
-pub fn import_source(call: &mut Call<'_>) -> CommandResult {
-    if !call.args.is(2, "off") {
-        return Err(Error::new("ERR Server is not in import mode"));
-    }
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// CLIENT SETNAME name
-pub fn setname(call: &mut Call<'_>) -> CommandResult {
-    connection::check_name(call.args[2])?;
-    call.client.options.name = call.args.to_bytes(2);
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// CLIENT GETNAME
-pub fn getname(call: &mut Call<'_>) -> CommandResult {
-    let name = call.client.options.name.clone();
-    if name.is_empty() {
-        call.client.reply.null()
-    } else {
-        call.client.reply.bulk(&name)
-    }
-    Ok(())
-}
-
-/// CLIENT SETINFO LIB-NAME | LIB-VER value
-pub fn setinfo(call: &mut Call<'_>) -> CommandResult {
-    let attribute = String::from_utf8_lossy(call.args[2]).to_ascii_lowercase();
-    if !matches!(attribute.as_str(), "lib-name" | "lib-ver") {
-        let given = String::from_utf8_lossy(call.args[2]);
-        return Err(Error::text(format!("ERR Unrecognized option '{given}'")));
-    }
-    if connection::check_name(call.args[3]).is_err() {
-        let given = String::from_utf8_lossy(call.args[2]);
-        return Err(Error::text(format!(
-            "ERR {given} cannot contain spaces, newlines or special characters."
-        )));
-    }
-    let value = call.args.to_bytes(3);
-    if attribute == "lib-name" {
-        call.client.options.lib_name = value
-    } else {
-        call.client.options.lib_version = value
-    }
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// CLIENT CAPA capability [capability ...]. Only `redirect` is known; others are ignored.
-pub fn capa(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.redirects |= (2..call.args.len()).any(|i| call.args.is(i, "redirect"));
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// CLIENT REPLY ON | OFF | SKIP
-pub fn reply(call: &mut Call<'_>) -> CommandResult {
-    if call.args.is(2, "on") {
-        call.client.options.reply_mode = ReplyMode::On;
-        call.client.reply.ok();
-    } else if call.args.is(2, "off") {
-        call.client.options.reply_mode = ReplyMode::Off;
-    } else if call.args.is(2, "skip") {
-        if call.client.options.reply_mode == ReplyMode::On {
-            call.client.options.reply_mode = ReplyMode::SkipNext;
-        }
-    } else {
-        return Err(error::SYNTAX);
-    }
-    Ok(())
-}
-
-fn on_off(call: &Call<'_>) -> Result<bool, Error> {
-    match (call.args.is(2, "on"), call.args.is(2, "off")) {
-        (true, _) => Ok(true),
-        (_, true) => Ok(false),
-        _ => Err(error::SYNTAX),
-    }
-}
-
-/// CLIENT NO-EVICT ON | OFF
-pub fn no_evict(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.no_evict = on_off(call)?;
-    call.client.reply.ok();
-    Ok(())
-}
-
-/// CLIENT NO-TOUCH ON | OFF
-pub fn no_touch(call: &mut Call<'_>) -> CommandResult {
-    call.client.options.no_touch = on_off(call)?;
-    call.client.reply.ok();
     Ok(())
 }
 
@@ -219,7 +115,7 @@ pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let until = now_ms.checked_add(ms).filter(|t| *t < i64::MAX as u64);
     core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope, now_ms);
     core.update_expired_keys_mode();
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -228,7 +124,7 @@ pub fn unpause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     core.pause.stop(PauseReason::Client);
     core.update_expired_keys_mode();
     core.resume_paused();
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -250,7 +146,7 @@ pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             core.mesh.send_to_all_in_order(|| Message::Unblock { session, with_error });
         }
     }
-    call.client.reply.integer(i64::from(waiting.is_some()));
+    call.client.reply_mut().integer(i64::from(waiting.is_some()));
     Ok(())
 }
 

@@ -8,9 +8,9 @@ use commands::{Args, CommandResult, Error, error};
 use resp::parse_integer;
 
 use crate::client::call::Call;
-use crate::cluster_node::route::core_of_node;
 use crate::core::Core;
 use crate::core::message::Message;
+use crate::route::core_of_node;
 use crate::telemetry::hotkeys::TrackingOptions;
 
 const COUNT: usize = 10;
@@ -90,7 +90,7 @@ fn serves(cluster: &Cluster, slot: Slot, of_process: bool) -> bool {
 /// HOTKEYS STOP
 pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let Core { env, telemetry, .. } = core;
-    match telemetry.hotkeys.is_on() {
+    match telemetry.tracks_hot_keys() {
         true => {
             telemetry.stop_hot_keys(env);
             call.client.reply_mut().ok();
@@ -104,10 +104,10 @@ pub fn stop(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 pub fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let Core { env, telemetry, .. } = core;
     // Across the process either all cores refuse or none.
-    if telemetry.hotkeys.is_on() || call.part.is_some() && env.process().tracks_keys() {
+    if telemetry.tracks_hot_keys() || call.part.is_some() && env.process().tracks_keys() {
         return Err(NOT_STOPPED);
     }
-    telemetry.hotkeys.reset();
+    telemetry.reset_hot_keys();
     call.client.reply_mut().ok();
     Ok(())
 }

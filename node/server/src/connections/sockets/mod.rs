@@ -14,16 +14,12 @@ pub use self::handshakes::continue_handshakes;
 pub use self::receive::received;
 pub use self::send::{Flusher, drop_unconfirmed_replies, end_sends};
 use crate::client::connection::Client;
-use crate::client::limits::count_client;
+use crate::connections::limits::count_client;
 use crate::core::Core;
 
 /// Returns a client to the table, and has the event loop look at it.
 #[inline]
 fn put_back(core: &mut Core, mut client: Box<Client>) {
     count_client(core, &mut client);
-    let clients = &mut core.clients;
-    if !std::mem::replace(&mut client.queued, true) {
-        clients.flush_queue.push(client.index());
-    }
-    clients.put(client);
+    core.clients.put_and_flush(client);
 }

@@ -10,10 +10,8 @@
 mod certificate;
 pub mod channel;
 mod files;
-pub mod info;
 mod keys;
 mod p521;
-pub mod reload;
 pub mod session;
 mod session_cache;
 mod suites;
@@ -23,14 +21,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use config::{Config, Tls, TlsAuthClients};
-use runtime::clock;
+use runtime::{clock, warning};
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
-use crate::tls::certificate::Certificate;
-use crate::tls::files::{Authorities, Identity};
-use crate::tls::session_cache::SessionCache;
+pub use crate::certificate::Certificate;
+pub use crate::files::fingerprint;
+use crate::files::{Authorities, Identity};
+use crate::session_cache::SessionCache;
 
 /// Session tickets sent to a TLS 1.3 client if sessions may be resumed.
 const TICKETS: usize = 2;
@@ -82,18 +81,57 @@ impl Settings {
     }
 
     /// The certificate for connections that others open.
-    fn server_certificate(&self) -> Option<&Certificate> {
+    /// The certificate for connections that others open.
+    pub fn server_certificate(&self) -> Option<&Certificate> {
         self.server_certificate.as_ref()
     }
 
     /// The certificate for connections that this node opens.
-    fn client_certificate(&self) -> Option<&Certificate> {
+    /// The certificate for connections that this node opens.
+    pub fn client_certificate(&self) -> Option<&Certificate> {
         self.client_certificate.as_ref()
     }
 
     /// Of the authorities and the intermediate certificates, the one that expires first.
-    fn ca_certificate(&self) -> Option<&Certificate> {
+    /// The authority or intermediate certificate that expires first.
+    pub fn ca_certificate(&self) -> Option<&Certificate> {
         self.ca_certificate.as_ref()
+    }
+
+    /// Uses `settings` for new connections. Files that do not fit, such as a new certificate beside the old key, change
+    /// nothing.
+    pub fn adopt(&mut self, settings: Result<Settings, String>, logs: bool) {
+        match settings {
+            Ok(settings) => {
+                if logs {
+                    let new = settings.warnings.difference(&self.warnings);
+                    new.for_each(|text| warning!("{text}"));
+                }
+                *self = settings;
+            }
+            Err(e) if logs => warning!("Keeping the previous TLS configuration: {e}"),
+            Err(_) => {}
+        }
+    }
+
+    /// The [`fingerprint`] of the files before they were last read; absent without TLS.
+    pub fn known_files(&self) -> Option<u64> {
+        self.fingerprint
+    }
+
+    /// Notes that the files with this [`fingerprint`] were read, even if they do not fit.
+    pub fn note_files(&mut self, fingerprint: Option<u64>) {
+        self.fingerprint = fingerprint;
+    }
+
+    /// Whether it is time to look for changed files. If so, the next interval begins. An interval of 0 never ends.
+    pub fn begin_comparison(&mut self, now_ms: u64, interval_ms: u64) -> bool {
+        let is_due =
+            interval_ms != 0 && self.fingerprint.is_some() && now_ms >= self.compared_ms + interval_ms;
+        if is_due {
+            self.compared_ms = now_ms;
+        }
+        is_due
     }
 }
 

@@ -12,7 +12,7 @@ use resp::{Reply, parse_integer};
 use runtime::log::warning;
 
 use crate::client::call::Call;
-use crate::client::permissions::adopt_users;
+use crate::connections::permissions::adopt_users;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::random_u64;
@@ -53,7 +53,7 @@ pub fn setuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     change(core, call, |users, defaults| {
         users.set(name, rules, defaults).map_err(|e| Error::text(format!("ERR {e}")))
     })?;
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -90,14 +90,14 @@ pub fn deluser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(DEFAULT_STAYS);
     }
     let removed = change(core, call, |users, _| Ok(names.iter().filter(|name| users.remove(name)).count()))?;
-    call.client.reply.integer(removed as i64);
+    call.client.reply_mut().integer(removed as i64);
     Ok(())
 }
 
 /// ACL GETUSER name
 pub fn getuser(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let reply = &mut call.client.reply;
-    let Some(user) = core.access.users.get(call.args[2]) else {
+    let reply = call.client.reply_mut();
+    let Some(user) = core.access.users().get(call.args[2]) else {
         reply.null();
         return Ok(());
     };
@@ -144,7 +144,7 @@ pub fn users(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec<u8>) -> CommandResult {
-    let (reply, users) = (&mut call.client.reply, core.access.users.iter());
+    let (reply, users) = (call.client.reply_mut(), core.access.users().iter());
     reply.array(users.len());
     users.for_each(|user| reply.bulk(&text(user)));
     Ok(())
@@ -153,7 +153,7 @@ fn write_users(core: &mut Core, call: &mut Call<'_>, text: impl Fn(&User) -> Vec
 /// ACL WHOAMI
 pub fn whoami(call: &mut Call<'_>) -> CommandResult {
     let user = call.client.user().clone();
-    call.client.reply.bulk(user.name());
+    call.client.reply_mut().bulk(user.name());
     Ok(())
 }
 
@@ -167,7 +167,7 @@ pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         *users = users.load(&content, &file, defaults).map_err(|e| Error::text(format!("ERR {e}")))?;
         Ok(())
     })?;
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -182,7 +182,7 @@ pub fn save(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         warning!("Writing ACL file for ACL SAVE: {e}");
         NOT_SAVED
     })?;
-    call.client.reply.ok();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -193,7 +193,7 @@ fn file(env: &Env) -> Result<String, Error> {
 
 /// ACL CAT [category]
 pub fn cat(call: &mut Call<'_>) -> CommandResult {
-    let reply = &mut call.client.reply;
+    let reply = call.client.reply_mut();
     let Some(name) = call.args.get(2).filter(|_| call.args.len() == 3) else {
         if call.args.len() > 3 {
             return Err(wrong_words(call.args));
@@ -235,7 +235,7 @@ pub fn genpass(call: &mut Call<'_>) -> CommandResult {
     while password.len() < digits {
         password += &format!("{:016x}", random_u64());
     }
-    call.client.reply.bulk(&password.as_bytes()[..digits]);
+    call.client.reply_mut().bulk(&password.as_bytes()[..digits]);
     Ok(())
 }
 
@@ -246,15 +246,15 @@ pub fn is_log_reset(args: &Args<'_>) -> bool {
 
 /// ACL LOG RESET
 pub fn reset_log(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    core.access.log.clear();
-    call.client.reply.ok();
+    core.access.log_mut().clear();
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// All entries of this core's log, for ACL LOG [count].
 pub fn log_entries(core: &Core, args: &Args<'_>) -> Result<Vec<Entry>, Error> {
     log_count(args)?;
-    Ok(core.access.log.entries().cloned().collect())
+    Ok(core.access.log().entries().cloned().collect())
 }
 
 fn log_count(args: &Args<'_>) -> Result<usize, Error> {
@@ -310,7 +310,7 @@ fn write_entry(reply: &mut Reply, entry: &Entry, now_ms: u64) {
 pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (name, args) = (call.args[2], Args::new(&call.args[3..]));
     let shown = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let user = core.access.users.get(name).cloned();
+    let user = core.access.users().get(name).cloned();
     let user = &user.ok_or_else(|| Error::text(format!("ERR User '{}' not found", shown(name))))?;
     let unknown = || Error::text(format!("ERR Command '{}' not found", shown(args[0])));
     let mut command = table::find(args[0]).ok_or_else(unknown)?;
@@ -324,8 +324,8 @@ pub fn dryrun(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         .check(&command, &args)
         .and_then(|()| search::access::check(core.data.indexes(), user, command, &args))
     {
-        Ok(()) => call.client.reply.ok(),
-        Err(denial) => call.client.reply.bulk(denial.full_message(user, &command, &args).as_bytes()),
+        Ok(()) => call.client.reply_mut().ok(),
+        Err(denial) => call.client.reply_mut().bulk(denial.full_message(user, &command, &args).as_bytes()),
     }
     Ok(())
 }

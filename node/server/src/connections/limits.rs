@@ -1,0 +1,62 @@
+//! Applies the limits of `client::limits`, with what the other subjects keep for each client.
+
+use config::BufferLimit;
+
+use crate::client::connection::{Client, Role};
+use crate::client::limits::{can_be_evicted, close_slow_reader};
+use crate::connections::handlers::describe::memory_of;
+use crate::core::Core;
+use crate::replication;
+
+/// Closes a client whose unsent replies exceed its output buffer limit.
+#[inline]
+pub(super) fn check_output(core: &mut Core, index: u32) {
+    let Core { env, clients, .. } = core;
+    let Some(client) = clients.get(index) else { return };
+    let (unsent, limit) = match client.role() {
+        Role::Replica => replica_backlog(core, index),
+        _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
+    };
+    let Core { env, clients, telemetry, .. } = core;
+    let Some(client) = clients.get_mut(index) else { return };
+    if client.exceeds(limit, unsent as usize, env.now_ms()) && !client.is_closed() {
+        close_slow_reader(client);
+        telemetry.count_output_buffer_disconnection();
+    }
+}
+
+/// The bytes of the stream that the replica at `index` has yet to get, and their limit.
+fn replica_backlog(core: &Core, index: u32) -> (u64, BufferLimit) {
+    (core.replication.unsent_to_replica(index), replication::replica_output_limit(core.env.config()))
+}
+
+/// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too
+/// long.
+pub fn close_idle_clients(core: &mut Core) {
+    let slow = core.clients.close_idle(&core.env);
+    slow.into_iter().for_each(|index| check_output(core, index));
+}
+
+/// Measures a connection's memory after it was served, and updates the total.
+#[inline]
+pub fn count_client(core: &mut Core, client: &mut Client) {
+    if core.env.config().limits.maxmemory_clients != 0 {
+        measure(core, client);
+    }
+}
+
+/// Measures all connections, after the limit has changed. Without a limit, nothing was counted. The client whose
+/// command runs is not among them, and is measured when its command ends.
+pub fn count_clients(core: &mut Core) {
+    let indexes: Vec<u32> = core.clients.iter().map(Client::index).collect();
+    for index in indexes {
+        let Some(mut client) = core.clients.take_at(index) else { continue };
+        measure(core, &mut client);
+        core.clients.put(client);
+    }
+}
+
+fn measure(core: &mut Core, client: &mut Client) {
+    let bytes = if can_be_evicted(client) { memory_of(core, client) } else { 0 };
+    core.clients.count_memory(client, bytes);
+}
