@@ -12,10 +12,7 @@ use runtime::log::{notice, warning};
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
-use crate::connections::handlers::describe::memory_of;
-use crate::core::Core;
 use crate::process::env::Env;
-use crate::replication;
 use crate::telemetry::Telemetry;
 
 /// Closes a client that exceeds its output buffer limit, because it does not read fast enough.

@@ -6,18 +6,14 @@
 
 use std::sync::Arc;
 
-use acl::{Context, Defaults, Denial, Event, Reason, User, UserId, Users};
-use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, CommandResult, Error, table};
+use acl::{Event, User, UserId, Users};
+use commands::Args;
+use commands::table::CommandRef;
 use config::Allowed;
 use store::DbIndex;
 
 use crate::client::Clients;
-use crate::client::call::Call;
 use crate::client::connection::Client;
-use crate::client::exec_context::ExecContext;
-use crate::connections::handlers::describe;
-use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::process::users::SharedUsers;

@@ -4,7 +4,7 @@ use resp::Reply;
 
 use crate::client::connection::Client;
 use crate::client::held_replies::Source;
-use crate::connections::limits::{close_idle_clients, count_clients};
+use crate::connections::limits::close_idle_clients;
 use crate::core::Core;
 
 fn client(core: &mut Core, index: u32) -> &mut Client {
@@ -87,7 +87,7 @@ fn maxmemory_clients_closes_the_largest_client_first() {
     client(&mut core, small).reply_mut().ok();
     // A closed client may be measured again before it is freed.
     for _ in 0..2 {
-        super::limits::count_clients(&mut core);
+        crate::connections::limits::count_clients(&mut core);
         core.clients.evict_clients(&core.env, &mut core.telemetry);
         assert!(client(&mut core, large).is_closed() && client(&mut core, small).is_open());
     }

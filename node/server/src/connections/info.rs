@@ -1,7 +1,6 @@
 //! The connections in INFO and MEMORY STATS.
 
 use crate::client::connection::Client;
-use crate::client::pause::{Pause, PauseReason, PauseScope};
 use crate::connections::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::telemetry::Fields;

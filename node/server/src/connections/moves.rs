@@ -1,13 +1,8 @@
 //! Sends connections to siblings, and takes theirs. `client::affinity` decides which ones move.
 
-use std::mem;
-
-use base::probe;
-use base::probe::Mark;
 use runtime::ring::ClientRing;
 
 use crate::client::affinity::{Departure, MovingClient};
-use crate::client::connection::Client;
 use crate::connections::permissions;
 use crate::core::Core;
 use crate::core::message::Message;

@@ -12,10 +12,8 @@ use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::connections::handlers::describe;
 use crate::core::Core;
-use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::process::users::SharedUsers;
-use crate::telemetry::Telemetry;
 
 const NO_AUTH: Error = Error::new("NOAUTH Authentication required.");
 const NOT_IN_MULTI: Error = Error::new("ERR Command not allowed inside a transaction");

@@ -19,7 +19,7 @@ use crate::core::message::Message;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
-use crate::{blocking, cluster_node, keyspace, migration, pubsub, replication, storage, writes};
+use crate::{blocking, cluster_node, migration, pubsub, replication, storage, writes};
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.

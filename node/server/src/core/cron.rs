@@ -17,7 +17,7 @@ use crate::connections::limits;
 use crate::core::{Core, tls_reload};
 use crate::scheduler::INTERVAL;
 use crate::writes::expiry::{expire, free};
-use crate::{blocking, defrag, eviction, keyspace, migration, replication, storage, tracking, writes};
+use crate::{blocking, defrag, eviction, migration, replication, storage, tracking, writes};
 
 const SHORT_INTERVAL: Duration = Duration::from_millis(10);
 

@@ -22,7 +22,6 @@ use runtime::executor;
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Completion, Op, Wait};
 
-use crate::client::affinity;
 use crate::cluster_node::nodes_file::{finish_nodes_conf, synced_nodes_conf};
 use crate::connections::sockets::{self, Acceptor, Flusher};
 use crate::connections::{moves, permissions};

@@ -3,7 +3,6 @@
 use base::prefetch;
 use base::probe::{self, Mark};
 
-use crate::client::affinity;
 use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
 use crate::connections::log_clients::send_log_client;

@@ -6,10 +6,9 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use runtime::executor;
-use runtime::log::{notice, warning};
+use runtime::log::notice;
 
 use crate::core::Core;
-use crate::process::env::Env;
 
 /// Looks for changed files, if it is time.
 pub fn reload_if_due(core: &mut Core, is_loading: bool) {

@@ -15,7 +15,7 @@ use crate::exec::long_reply::{Begun, complete_reply};
 use crate::exec::server_commands::run_call;
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
-use crate::{blocking, ingress, keyspace, route, tracking, writes};
+use crate::{blocking, ingress, route, tracking, writes};
 
 impl Core {
     /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.

@@ -43,7 +43,6 @@ use crate::exec::place::{Place, check_place, place_request, place_transaction};
 use crate::exec::request::ResolvedRequest;
 use crate::ingress::{Next, Path, Via};
 use crate::pubsub::monitor;
-use crate::route::KeySlots;
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};

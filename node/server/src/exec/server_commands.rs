@@ -16,9 +16,7 @@ use crate::core::Core;
 use crate::exec::multi;
 use crate::pubsub::{Kind, monitor};
 use crate::telemetry::{commandlog, latency};
-use crate::{
-    cluster_node, keyspace, migration, pubsub, replication, scripts, search, storage, tracking, writes,
-};
+use crate::{cluster_node, migration, pubsub, replication, scripts, search, storage, tracking, writes};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if let Some(denial) = search::access::find_denial(core, call)? {

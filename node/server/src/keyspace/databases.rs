@@ -3,16 +3,14 @@
 use base::key_slot;
 use cluster::Cluster;
 use commands::table::CommandRef;
-use commands::{Args, CommandResult, DatabaseChange, Expire, ExpiredKeys};
+use commands::{Args, CommandResult, Expire};
 use store::{DbIndex, Keyspace, Value};
 
 use crate::client::exec_context::ExecContext;
-use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::watch::Watch;
 use crate::process::env::Env;
 use crate::route::{TRY_AGAIN, is_moving};
-use crate::writes::key_exists;
 
 impl Data {
     /// SWAPDB

@@ -1,17 +1,11 @@
 //! Removes keys that no command named. `writes::deletion` tells the other subjects.
 
 use base::Slot;
-use base::probe::{self, Mark};
-use bytes::Bytes;
 use cluster::SlotSet;
-use commands::{Class, free_entry};
-use runtime::log::notice;
+use commands::free_entry;
 use store::{DbIndex, SlotTable};
 
-use crate::core::Core;
-use crate::keyspace::{Data, delete_command};
-use crate::process::session::SessionId;
-use crate::writes::in_database;
+use crate::keyspace::Data;
 
 impl Data {
     /// Removes `key` from the selected database. Returns whether it was there.

@@ -1,20 +1,14 @@
 //! The steps of active expiry and lazy freeing. `writes::expiry` runs them.
 
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::Slot;
 use base::probe;
 use commands::Class;
-use runtime::{clock, executor};
 use store::types::Hash;
-use store::{DbIndex, EntryRef, ExpireSlice, Expired, Keyspace};
+use store::{DbIndex, EntryRef, Keyspace};
 
-use crate::core::Core;
 use crate::keyspace::Data;
-use crate::scheduler::{INTERVAL, SLICE};
-use crate::writes::in_database;
 
 /// Maximum fields of one hash to delete at once.
 const FIELDS: usize = 256;

@@ -20,7 +20,6 @@ mod route;
 pub mod snapshots;
 pub mod watch;
 
-use cluster::SlotSet;
 pub use data::Data;
 pub use route::presence_of;
 

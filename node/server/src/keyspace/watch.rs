@@ -11,7 +11,6 @@ use bytes::Bytes;
 use cluster::{Cluster, SlotSet};
 use store::{Databases, DbIndex, EntryRef};
 
-use crate::core::Core;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::session::SessionId;

@@ -21,7 +21,7 @@ use crate::blocking::{self, Blocked};
 use crate::cluster_node::nodes_file::send_when_saved;
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::keyspace::{self, Data};
+use crate::keyspace::Data;
 use crate::mesh::sized_message::SizedMessage;
 use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};

@@ -32,14 +32,12 @@ pub mod journal;
 use std::mem;
 
 use base::probe::{self, Mark};
-use base::{Slot, key_slot};
 use commands::Args;
 use commands::table::CommandRef;
 use resp::Segment;
 use scripting::PropagateTo;
 use store::{DbIndex, EntryRef};
 
-use crate::core::Core;
 use crate::keyspace::{Data, delete_command};
 use crate::process::env::Env;
 use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS, PropagationBatch};

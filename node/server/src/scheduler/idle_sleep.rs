@@ -3,14 +3,7 @@
 //! Each wake-up of an idle core costs CPU time because its caches are cold. So the task sleeps until the cluster state
 //! machine has something to do. Client activity and earlier deadlines of the state machine wake it up.
 
-use std::cell::RefCell;
-use std::future::poll_fn;
 use std::task::{Context, Poll, Waker};
-use std::time::Duration;
-
-use runtime::executor;
-
-use crate::core::Core;
 
 /// The sleeping background task.
 #[derive(Default)]

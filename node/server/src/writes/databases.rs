@@ -7,7 +7,6 @@ use store::{DbIndex, Keyspace};
 
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::writes::key_exists;
 use crate::writes::observers::BulkChange;
 

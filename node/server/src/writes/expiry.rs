@@ -4,14 +4,11 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use base::{Slot, probe};
-use commands::Class;
+use base::Slot;
 use runtime::{clock, executor};
-use store::types::Hash;
 use store::{ExpireSlice, Expired, Keyspace};
 
 use crate::core::Core;
-use crate::keyspace::Data;
 use crate::scheduler::{INTERVAL, SLICE};
 use crate::writes::deletion::key_expired;
 use crate::writes::in_database;

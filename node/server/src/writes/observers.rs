@@ -3,14 +3,12 @@
 use std::mem;
 
 use base::Slot;
-use bytes::Bytes;
 use cluster::SlotSet;
 use store::DbIndex;
 
 use crate::core::Core;
 use crate::keyspace::watch::WatchedKey;
 use crate::process::session::SessionId;
-use crate::route::migrates_to_sibling;
 use crate::{migration, pubsub, tracking};
 
 impl Core {

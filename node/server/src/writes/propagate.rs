@@ -2,13 +2,12 @@
 
 use ::replication::Ticket;
 use base::{Slot, key_slot};
-use resp::Segment;
 use store::DbIndex;
 
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::gates::Tickets;
-use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS};
+use crate::propagation::batch::{AOF, CORE_REPLICAS};
 use crate::route;
 
 impl Core {

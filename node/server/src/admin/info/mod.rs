@@ -32,7 +32,7 @@ use crate::replication::info::ReplicaLines;
 use crate::telemetry::Fields;
 use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
 use crate::telemetry::stats::{ByCommand, merge_commands};
-use crate::{client, cluster_node, connections, process, replication, storage};
+use crate::{cluster_node, connections, replication, storage};
 
 /// A section of INFO.
 #[derive(Clone, Copy)]

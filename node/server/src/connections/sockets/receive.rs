@@ -2,10 +2,9 @@
 
 use base::probe::{self, Mark};
 use runtime::log::verbose;
-use runtime::ring::{ClientRing, Completion, Op};
+use runtime::ring::{ClientRing, Completion};
 use tls::session::TlsSession;
 
-use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::connections::sockets::handshakes::{receive_encrypted, run_kept};
 use crate::connections::sockets::put_back;

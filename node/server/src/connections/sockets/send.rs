@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use base::probe::{self, Mark};
-use commands::table::{MAY_REPLICATE, WRITE};
 use runtime::clock::TscInstant;
 use runtime::ring::{ClientRing, Completion, Op, Token};
 
-use crate::client::Clients;
 use crate::client::connection::{Client, Closing};
-use crate::client::held_replies::{HeldReplies, Source};
+use crate::client::held_replies::Source;
 use crate::connections::limits::{check_output, count_client};
 use crate::connections::sockets::put_back;
 use crate::core::Core;

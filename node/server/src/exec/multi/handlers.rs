@@ -11,7 +11,7 @@ use crate::client::connection::Client;
 use crate::client::transaction::EXEC_ABORT;
 use crate::core::Core;
 use crate::exec::multi::run_transaction;
-use crate::{ingress, keyspace, writes};
+use crate::{ingress, writes};
 
 const NESTED_MULTI: Error = Error::new("ERR MULTI calls can not be nested");
 

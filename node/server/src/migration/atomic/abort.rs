@@ -11,7 +11,6 @@ use runtime::log::warning;
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::keyspace::{self};
 use crate::migration::atomic::imports::{Import, send_word};
 use crate::migration::atomic::role_forbids_migration;
 use crate::process::session::SessionId;

@@ -15,7 +15,6 @@ use runtime::log::{notice, warning};
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::keyspace::{self};
 use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};

@@ -5,7 +5,7 @@ use commands::{CommandResult, Error};
 use crate::client::call::Call;
 use crate::core::Core;
 use crate::migration::migrate::{MigrateArgs, begin_migrate, extra_keys};
-use crate::{keyspace, writes};
+use crate::writes;
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
 

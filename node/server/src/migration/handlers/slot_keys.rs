@@ -6,7 +6,7 @@ use commands::{ClusterScan, CommandResult, Error, error};
 use crate::client::call::Call;
 use crate::cluster_node::handlers::slot_argument;
 use crate::core::Core;
-use crate::{keyspace, route, writes};
+use crate::{route, writes};
 
 /// CLUSTERSCAN cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]
 pub fn clusterscan(core: &mut Core, call: &mut Call<'_>) -> CommandResult {

@@ -45,7 +45,7 @@ use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
 use crate::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::scripts::spawn_between_scripts;
-use crate::{keyspace, writes};
+use crate::writes;
 
 /// The state of MIGRATE on a core.
 #[derive(Default)]

@@ -9,8 +9,6 @@ use commands::table::ServerCommand;
 use commands::{Args, CommandResult, Error};
 use resp::{Reply, parse_integer};
 
-use crate::client::call::Call;
-use crate::core::Core;
 use crate::telemetry::Telemetry;
 use crate::telemetry::commandlog::{Entry, LogReason};
 

@@ -8,8 +8,6 @@ use config::Insight;
 use hdrhistogram::Histogram;
 use resp::Reply;
 
-use crate::client::call::Call;
-use crate::core::Core;
 use crate::telemetry::Telemetry;
 use crate::telemetry::latency::{Latency, Sample, Series};
 use crate::telemetry::stats::ByCommand;
