@@ -33,16 +33,13 @@ impl Core {
         self.telemetry.count_lookups(effects.hits, effects.misses);
         self.telemetry.count_expired_keys(effects.expired.len());
         self.telemetry.count_expired_fields(effects.expired_fields);
-        let (dirty, is_observed) = (effects.dirty, effects.listening);
+        let dirty = effects.dirty;
         self.data.add_dirty(dirty);
         // A write that follows REPLICAOF in a transaction. The master's stream does not lead to these keys.
         if self.data.is_imported() && dirty > 0 && !self.data.is_replaying() {
             self.propagation.journal_mut().break_history();
         }
         self.notify_key_events(Some(context.session));
-        if is_observed {
-            self.migration.command_ran(&self.data, &command, args);
-        }
         let effects = self.data.effects_mut();
         if let Some(change) = effects.databases {
             writes::change_databases(self, change);

@@ -10,7 +10,7 @@
 //! `log` remembers slot migrations, `wire` talks to the other server, `replicas` waits for those of this node, `handlers`
 //! has the commands, and `info` the INFO field.
 //!
-//! The rest of the server asks [`Migration`] whether a key or a slot is on its way, and reports changed keys to it.
+//! The rest of the server asks [`Migration`] whether a key or a slot is on its way, and gives it the log of its writes.
 //! This subject borrows the keys, the cluster state and the mesh. It calls upwards only to run the commands of an
 //! import and to learn of a shutdown, besides resuming commands and blocked clients that have waited for it.
 
@@ -28,11 +28,10 @@ mod tests;
 mod wire;
 
 use base::{NodeId, Slot, key_slot};
-use bytes::Bytes;
 use cluster::SlotSet;
 use commands::Args;
-use commands::table::{Command, CommandRef, Flags};
-use store::DbIndex;
+use commands::table::{CommandRef, Flags};
+use store::Databases;
 
 pub use self::atomic::{
     cancel_migration, fail_hopeless_imports, fail_import, fail_import_of, fail_silent_imports,
@@ -45,12 +44,12 @@ pub use self::handover::{
 };
 pub use self::migrate::{await_other_holder, close_replaced_senders, note_listed_keys, report_keys};
 use crate::client::pause::MAY_WRITE;
-use crate::keyspace::Data;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;
 use crate::migration::barrier::SlotMoveBarrier;
 use crate::migration::log::{Direction, MigrationLog};
 use crate::migration::migrate::Migrate;
+use crate::propagation::batch::PropagationBatch;
 
 /// The slots and keys that are on their way to or from a core.
 #[derive(Default)]
@@ -164,7 +163,7 @@ impl Migration {
         self.exports.holds_slot(slot)
     }
 
-    /// Whether any slots are being exported. Then every change of a key must be reported.
+    /// Whether any slots are being exported.
     #[inline]
     pub fn has_exports(&self) -> bool {
         !self.exports.is_empty()
@@ -186,35 +185,9 @@ impl Migration {
         self.exports.duplicated_bytes + self.exports.buffered_bytes() as u64
     }
 
-    /// Whether an export needs the commands that replicas would get.
-    pub fn takes_commands(&self) -> bool {
-        self.exports.follows_keys()
-    }
-
-    /// Records that `key` was written or deleted. [`Migration::command_ran`] or [`Migration::deleted`] must follow.
-    #[inline]
-    pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
-        self.exports.key_changed(db, key);
-    }
-
-    /// Records that `key` had expired and was deleted.
-    #[inline]
-    pub fn key_expired(&mut self, db: DbIndex, key: &Bytes) {
-        self.exports.key_expired(db, key);
-    }
-
-    /// Records what a command has done in the selected database, after its keys were reported.
-    #[inline]
-    pub fn command_ran(&mut self, data: &Data, command: &Command, args: &Args<'_>) {
-        if self.has_exports() {
-            self.exports.command_ran(data, command, args);
-        }
-    }
-
-    /// Records a deletion in the selected database that no command has asked for. Replicas get `words` for it.
-    #[inline]
-    pub fn deleted(&mut self, data: &Data, words: &[&[u8]]) {
-        self.exports.deleted(data, words);
+    /// Gives the exports the new commands of `batch`. Nothing may have changed their `keys` since.
+    pub fn read_log(&mut self, keys: &Databases, batch: &mut PropagationBatch) {
+        batch.read_for_exports(|db, record| self.exports.read(keys, db, record));
     }
 
     /// Stores the load that the sibling `core` has reported for `slot-balance`.

@@ -3,6 +3,7 @@
 use std::fs;
 
 use base::key_slot;
+use bytes::Bytes;
 
 use super::atomic::begin_export;
 use super::*;
@@ -192,6 +193,16 @@ fn an_export_learns_of_changes_in_its_slots_and_fails_on_a_flush() {
     assert!(source.migration.exports.check(name).is_ok());
     assert_eq!(source.request(0, "FLUSHALL"), "+OK");
     assert!(source.migration.exports.check(name).is_err());
+}
+
+#[test]
+fn an_export_gets_the_writes_that_a_script_keeps_from_the_replicas() {
+    let Pair { source, target, .. } = &mut Pair::new();
+    begin_export(source, [SLOT].into_iter().collect(), target.cluster.my_id(), None);
+    let name = source.migration.log.iter().next().unwrap().name;
+    assert_eq!(source.request(0, "EVAL redis.set_repl(0)return(redis.call('INCR','b')) 0"), ":1");
+    let dirty = source.migration.exports.outbox(name).ok().unwrap().take_dirty();
+    assert_eq!(Vec::from_iter(dirty), [(0, Bytes::from("b"))]);
 }
 
 #[test]

@@ -6,15 +6,16 @@
 //! A command is encoded once, whoever reads it. The batch notes for each its database and its targets: a script can
 //! exclude some (`redis.set_repl`), and the replicas of the process do not see keys move between its cores.
 
-use resp::{Mark, Reply, Segment, write_command};
+use resp::{Mark, Reply, ReplyHeader, Segment, parse_header, write_command};
 use smallvec::SmallVec;
 use store::DbIndex;
 
-/// Who gets a command: a sum of the three constants.
+/// Who gets a command: a sum of these constants.
 pub type Targets = u8;
 pub const AOF: Targets = 1;
 pub const CORE_REPLICAS: Targets = 2;
 pub const PROCESS_REPLICAS: Targets = 4;
+pub const EXPORTS: Targets = 8;
 
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
 const KEEP_BYTES: usize = 64 * 1024;
@@ -37,6 +38,23 @@ pub fn select(db: DbIndex) -> Vec<u8> {
     command
 }
 
+/// The words of one encoded command. Large values are not copied.
+pub fn words_of(record: &Reply) -> SmallVec<[&[u8]; 12]> {
+    let (mut words, mut parts) = (SmallVec::new(), record.segments().map(Segment::bytes));
+    let mut rest = parts.next().unwrap_or_default();
+    while let Ok(Some((header, start))) = parse_header(rest) {
+        rest = &rest[start..];
+        if let ReplyHeader::Bulk(len) = header {
+            // A shared value is a part of its own.
+            let split = rest.split_at_checked(len).or_else(|| parts.next().zip(parts.next()));
+            let (word, after) = split.expect("a batch has whole commands");
+            words.push(word);
+            rest = &after[2..];
+        }
+    }
+    words
+}
+
 /// The databases of the first and of the last command of a batch. A target selects the first, the batch all others.
 #[derive(Clone, Copy, Default)]
 pub struct DatabaseSpan {
@@ -52,6 +70,8 @@ pub struct PropagationBatch {
     /// The commands, as RESP. Large values are shared.
     bytes: Reply,
     commands: Vec<Command>,
+    /// How many of them the exports of slots have read.
+    exported: usize,
     /// The commands are independent of one another and need no MULTI and EXEC.
     independent: bool,
 }
@@ -143,9 +163,19 @@ impl PropagationBatch {
         feed(&SmallVec::<[_; 3]>::from_iter(multi.into_iter().chain(bytes.segments()).chain(exec)), span);
     }
 
+    /// Calls `each` with the commands for exports that have come since the last call.
+    pub fn read_for_exports(&mut self, mut each: impl FnMut(DbIndex, &Reply)) {
+        let first = std::mem::replace(&mut self.exported, self.commands.len());
+        for command in self.commands[first..].iter().filter(|command| command.targets & EXPORTS != 0) {
+            let mut record = Reply::default();
+            self.copy(command, &mut record);
+            each(command.db, &record);
+        }
+    }
+
     /// Removes the commands, which were delivered.
     pub fn clear(&mut self) {
-        self.independent = false;
+        (self.independent, self.exported) = (false, 0);
         self.commands.clear();
         self.commands.shrink_to(KEEP_BYTES / size_of::<Command>());
         self.bytes.clear_and_shrink(KEEP_BYTES);
@@ -219,6 +249,22 @@ mod tests {
             add(&mut batch, 0, "DEL b", BOTH);
             assert_eq!(words(&batch, AOF), expected);
         }
+    }
+
+    #[test]
+    fn exports_read_each_command_once_with_its_shared_values() {
+        let (mut batch, large, mut count) = (PropagationBatch::default(), vec![b'\n'; 1 << 20].into(), 0);
+        let words =
+            [Segment::Bytes(b"RPUSH"), Segment::Blob(&large), Segment::Bytes(b""), Segment::Blob(&large)];
+        for _ in 0..2 {
+            add(&mut batch, 0, "PUBLISH a b", PROCESS_REPLICAS);
+            batch.add(0, words.into_iter(), EXPORTS, 0);
+            batch.read_for_exports(|_, record| {
+                assert!(words_of(record)[..] == words.map(Segment::bytes));
+                count += 1;
+            });
+        }
+        assert_eq!(count, 2);
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! Propagation: sends what commands did to the replicas and the append-only file.
+//! Propagation: sends what commands did to the replicas, the append-only file and the exports of slots.
 //!
-//! Both targets get the same bytes: RESP commands that make the same changes there. These can differ from what clients
+//! All targets get the same bytes: RESP commands that make the same changes there. These can differ from what clients
 //! sent:
 //!
 //! - Some commands cannot be repeated literally, such as SPOP. Their handlers name other commands
@@ -18,7 +18,7 @@
 //! - The deletion of an expired key comes before the command that found it.
 //! - A command that changed nothing (`Effects::dirty`) and named no other commands is not sent.
 //!
-//! Without replicas and without an append-only file `Effects::recording` is off, and all of this costs one branch. A
+//! Without any target `Effects::recording` is off, and all of this costs one branch. A
 //! new target must be added to `Core::update_recording` and to `Core::feed_targets`. Each target writes SELECT at the start
 //! of its own stream, and where the database changes.
 //!
@@ -40,7 +40,7 @@ use store::{DbIndex, EntryRef};
 
 use crate::keyspace::{Data, delete_command};
 use crate::process::env::Env;
-use crate::propagation::batch::{AOF, CORE_REPLICAS, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::batch::{AOF, CORE_REPLICAS, EXPORTS, PROCESS_REPLICAS, PropagationBatch};
 use crate::propagation::journal::Journal;
 
 /// Everything a core needs to propagate its writes.
@@ -53,6 +53,7 @@ pub struct Propagation {
     propagate_to: PropagateTo,
     /// This core has replicas of its own, or an append-only file.
     has_own_targets: bool,
+    has_exports: bool,
     /// The commands for the replicas of the process.
     journal: Journal,
     /// Set while the commands belong to a share: their place in its transaction.
@@ -73,6 +74,16 @@ impl Propagation {
     /// Whether this core has replicas of its own, or an append-only file.
     pub fn has_own_targets(&self) -> bool {
         self.has_own_targets
+    }
+
+    pub fn set_exports(&mut self, has_any: bool) {
+        self.has_exports = has_any;
+    }
+
+    /// The batch, if slots are being exported.
+    #[inline]
+    pub fn batch_for_exports(&mut self) -> Option<&mut PropagationBatch> {
+        self.has_exports.then_some(&mut self.batch)
     }
 
     pub fn set_own_targets(&mut self, has_any: bool) {
@@ -125,7 +136,7 @@ impl Propagation {
         to: PropagateTo,
     ) {
         let own = u8::from(to.aof) * AOF + u8::from(to.replicas) * CORE_REPLICAS;
-        let mut targets = if self.has_own_targets { own } else { 0 };
+        let mut targets = u8::from(self.has_own_targets) * own + u8::from(self.has_exports) * EXPORTS;
         if self.journal.is_on() && to.replicas && self.journal.takes(words.clone().map(Segment::bytes)) {
             targets |= PROCESS_REPLICAS;
         }
@@ -235,7 +246,7 @@ impl Propagation {
     /// Adds the commands that recreate `entry`.
     pub fn add_value(&mut self, db: DbIndex, entry: EntryRef<'_>) {
         let targets = self.propagate_to;
-        if !self.has_own_targets && self.journal.is_muted {
+        if !self.has_own_targets && !self.has_exports && self.journal.is_muted {
             return;
         }
         commands::propagate_value(entry, |words| {

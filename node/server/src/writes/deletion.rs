@@ -88,7 +88,8 @@ pub fn remove_slots(core: &mut Core, slots: &SlotSet) -> Vec<(DbIndex, Slot, Slo
 pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
     let name = delete_command(core.env.config().keyspace.lazyfree_lazy_server_del);
     for (db, _, table) in remove_slots(core, slots) {
-        if core.data.is_recording() {
+        // An export needs no such records: it ends with the loss of its slots.
+        if core.propagation.has_own_targets() || core.propagation.journal().is_on() {
             in_database(core, db, |core| {
                 table.iter().for_each(|entry| core.propagate_deletion(&[name, entry.key()]))
             });

@@ -18,7 +18,6 @@ impl Core {
         let expired = mem::take(&mut self.data.effects_mut().expired);
         for key in &expired {
             self.watch.expired(selected, key);
-            self.migration.key_expired(selected, key);
             self.blocked.written(key);
             tracking::invalidate(self, key, actor, true);
         }
@@ -28,7 +27,6 @@ impl Core {
             let db = touch.db.unwrap_or(selected);
             if touch.modified {
                 self.watch.written(db, &touch.key);
-                self.migration.key_changed(db, &touch.key);
                 self.blocked.written(&touch.key);
                 tracking::invalidate(self, &touch.key, actor, false);
             }
@@ -43,7 +41,6 @@ impl Core {
     pub fn update_event_recording(&mut self) {
         self.data.effects_mut().listening = !self.watch.is_empty()
             || !self.blocked.is_empty()
-            || self.migration.has_exports()
             || self.pubsub.wants_events(&self.env, &self.interests)
             || self.tracking.is_active();
     }

@@ -53,13 +53,13 @@ impl Core {
         let has_own_targets = self.replication.takes_commands() || self.aof.is_recording();
         let writes_process_stream = self.shared.replication.has_backlog() && !self.data.is_imported();
         self.propagation.set_own_targets(has_own_targets);
+        self.propagation.set_exports(self.migration.has_exports());
         self.propagation.journal_mut().switch(writes_process_stream);
-        self.data.set_recording(has_own_targets || writes_process_stream || self.migration.takes_commands());
+        self.data.set_recording(has_own_targets || writes_process_stream || self.migration.has_exports());
     }
 
     /// Sends the command that repeats a deletion to the replicas and the append-only file.
     pub fn propagate_deletion(&mut self, words: &[&[u8]]) {
-        self.migration.deleted(&self.data, words);
         let is_internal = self.propagation.journal().is_on()
             && route::moves_key_of_sibling(&self.cluster, false, key_slot(words[1]));
         // Whether MIGRATE has sent this key to a sibling before it was evicted is not known yet.
@@ -78,6 +78,10 @@ impl Core {
     /// Ends a batch; the outermost one is sent.
     #[inline(always)]
     pub fn end_batch(&mut self) {
+        // They read each command at once, because the record of LMOVE does not have its element.
+        if let Some(batch) = self.propagation.batch_for_exports() {
+            self.migration.read_log(self.data.keys(), batch);
+        }
         if self.propagation.end_batch() {
             self.deliver_batch();
         }

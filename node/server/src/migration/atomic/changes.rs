@@ -1,125 +1,79 @@
-//! Describes the changes of followed keys (`outbox`) as commands for the target.
+//! What an export makes of the commands in the log of its core (`propagation::batch`).
 //!
-//! These are the commands that a replica gets. But of all other keys the target may have an old value or none, so a
-//! command must depend on nothing but the followed key. A change that cannot be described like that has the key sent
-//! again. Such commands replace the whole value anyway, as SET and SUNIONSTORE do.
+//! A command that edits a followed key (`outbox`) goes to the target as it was logged. Any other makes its keys dirty. The
+//! target may have an old value of a dirty key, so a move between two keys is sent as its two halves.
 
 use base::key_slot;
-use bytes::Bytes;
+use commands::Args;
 use commands::table::{CommandRef, Group};
-use commands::{Args, Effects};
+use resp::Reply;
 use smallvec::SmallVec;
 use store::types::list::Side;
 use store::types::{List, Stream};
 use store::{Databases, DbIndex};
 
-use crate::migration::atomic::outbox::{Key, Outbox, Peer};
+use crate::migration::atomic::outbox::{Outbox, Peer};
+use crate::propagation::batch::words_of;
 
-/// Describes what the command `args` has just done in the selected database.
-pub fn describe_command(outbox: &mut Outbox, keys: &Databases, args: &Args<'_>, effects: &Effects) {
-    let mut changes = Changes { outbox, keys, db: keys.selected(), described: SmallVec::new() };
-    match &effects.propagate {
-        Some(commands) => {
-            commands.iter().for_each(|words| changes.add(&Vec::from_iter(words.iter().map(|word| &word[..]))))
+/// Takes the `record` of the command that has just changed `keys` in `db`.
+pub fn read_record(outbox: &mut Outbox, keys: &Databases, db: DbIndex, record: &Reply) {
+    let (words, peer) = (words_of(record), outbox.peer());
+    let args = &Args::new(&words);
+    let Ok(command) = CommandRef::resolve_trusted(args) else { return };
+    let mut named = SmallVec::<[&[u8]; 2]>::new();
+    let _ = command.each_key(args, &mut |at| named.push(words[at]));
+    let value = |key| keys.get_in(db, key_slot(key), key);
+    let mut send = |words: &[&[u8]]| outbox.add_change(db, words[1], &encode(words));
+    match (command.name, &words[1..]) {
+        ("lmove" | "rpoplpush", [from, to, sides @ ..]) => {
+            let (side, push) = if sides.is_empty() || args.is(4, "left") {
+                (Side::Front, b"LPUSH")
+            } else {
+                (Side::Back, b"RPUSH")
+            };
+            // The push comes first, so that a list which is rotated does not vanish with its time to live.
+            if let Some(list) = value(to).and_then(|entry| entry.get::<List>()) {
+                list.for_each(side, 0, 1, |element| send(&[push, to, &element.to_vec()]));
+            }
+            send(&[if !sides.is_empty() && args.is(3, "left") { b"LPOP" } else { b"RPOP" }, from]);
         }
-        None if effects.dirty > 0 => changes.add(args),
-        None => {}
-    }
-    for touch in effects.touched.iter().filter(|touch| touch.modified) {
-        changes.check((touch.db.unwrap_or(changes.db), touch.key.clone()));
-    }
-}
-
-/// Describes the expiry or the eviction of a key or of fields in the selected database. Replicas get `words` for it.
-pub fn describe_deletion(outbox: &mut Outbox, keys: &Databases, words: &[&[u8]]) {
-    Changes { outbox, keys, db: keys.selected(), described: SmallVec::new() }.add(words);
-}
-
-/// The changes of one command.
-struct Changes<'a> {
-    outbox: &'a mut Outbox,
-    keys: &'a Databases,
-    db: DbIndex,
-    /// The followed keys for which a command was queued.
-    described: SmallVec<[Key; 2]>,
-}
-
-impl Changes<'_> {
-    fn key(&self, name: &[u8]) -> Key {
-        (self.db, Bytes::copy_from_slice(name))
-    }
-
-    /// Takes a command for replicas.
-    fn add(&mut self, words: &[&[u8]]) {
-        let args = Args::new(words);
-        let Ok(command) = CommandRef::resolve_trusted(&args) else { return };
-        let side = |at: usize| if args.is(at, "left") { Side::Front } else { Side::Back };
-        let mut places = SmallVec::<[usize; 2]>::new();
-        let _ = command.each_key(&args, &mut |at| places.push(at));
-        match (command.name, words, &places[..]) {
-            ("lmove", [_, from, to, ..], _) => self.move_element((from, side(3)), (to, side(4))),
-            ("rpoplpush", [_, from, to], _) => self.move_element((from, Side::Back), (to, Side::Front)),
-            ("smove", [_, from, to, member], _) => {
-                self.queue(from, &[b"SREM", from, member]);
-                self.queue(to, &[b"SADD", to, member]);
-            }
-            ("rename" | "renamenx", [_, from, to], _) if self.can_rename(from, to) => {
-                self.outbox.rename(self.key(from), self.key(to));
-                self.described.push(self.key(to));
-            }
-            // Valkey and Redis 8.4 have no idempotent producers. Redis skips a command that it does not know.
-            ("xadd", [_, key, b"IDMP", producer, name, rest @ ..], _)
-                if self.outbox.peer() != Peer::Ringmaster =>
+        ("smove", [from, to, member]) => {
+            send(&[b"SREM", from, member]);
+            send(&[b"SADD", to, member]);
+        }
+        ("rename" | "renamenx", [from, to]) => outbox.rename(db, from, to, &encode(&[b"RENAME", from, to])),
+        // Valkey and Redis 8.4 have no idempotent producers. Redis skips a command that it does not know.
+        ("xadd", [key, b"IDMP", producer, name, rest @ ..])
+            if peer != Peer::Ringmaster && !may_refuse(peer, command, args) =>
+        {
+            send(&[&[b"XADD", *key], rest].concat());
+            if let Some(stream) =
+                value(key).and_then(|entry| entry.get::<Stream>()).filter(|_| peer == Peer::Redis)
             {
-                self.add(&[&[b"XADD", *key], rest].concat());
-                let stream = self.keys.get(key_slot(key), key).and_then(|entry| entry.get::<Stream>());
-                if let Some(stream) = stream.filter(|_| self.outbox.peer() == Peer::Redis) {
-                    let id = stream.log.counters().last_id.to_string();
-                    self.queue(key, &[b"XIDMPRECORD", key, producer, name, id.as_bytes()]);
-                }
+                send(&[
+                    b"XIDMPRECORD",
+                    key,
+                    producer,
+                    name,
+                    stream.log.counters().last_id.to_string().as_bytes(),
+                ]);
             }
-            (_, _, [at]) if edits_value(command) && !may_refuse(self.outbox.peer(), command, &args) => {
-                self.queue(words[*at], words)
-            }
-            _ => _ = command.each_written_key(&args, &mut |at| self.send_again(self.key(words[at]))),
         }
-    }
-
-    fn can_rename(&self, from: &[u8], to: &[u8]) -> bool {
-        from != to && key_slot(from) == key_slot(to) && self.outbox.follows(&self.key(from))
-    }
-
-    /// The push comes first, so that a list which is rotated does not vanish with its time to live.
-    fn move_element(&mut self, (from, popped): (&[u8], Side), (to, pushed): (&[u8], Side)) {
-        let keys = self.keys;
-        if let Some(list) = keys.get(key_slot(to), to).and_then(|entry| entry.get::<List>()) {
-            let push = if pushed == Side::Front { b"LPUSH" } else { b"RPUSH" };
-            list.for_each(pushed, 0, 1, |element| self.queue(to, &[push, to, &element.to_vec()]));
+        _ if named.len() == 1 && edits_value(command) && !may_refuse(peer, command, args) => {
+            outbox.add_change(db, named[0], record)
         }
-        self.queue(from, &[if popped == Side::Front { b"LPOP" } else { b"RPOP" }, from]);
+        _ => _ = command.each_written_key(args, &mut |at| outbox.send_again(db, words[at])),
     }
+    if let Some((other, key)) = commands::other_database(&command, args) {
+        outbox.send_again(other as DbIndex, key);
+    }
+}
 
-    /// Queues `words` if their key is followed.
-    fn queue(&mut self, key: &[u8], words: &[&[u8]]) {
-        let key = self.key(key);
-        if self.outbox.follows(&key) {
-            self.outbox.add_change(self.db, words);
-            self.described.push(key);
-        }
-    }
-
-    /// Makes sure that the target learns of the change of `key`.
-    fn check(&mut self, key: Key) {
-        if !self.described.contains(&key) {
-            self.send_again(key);
-        }
-    }
-
-    fn send_again(&mut self, key: Key) {
-        if self.outbox.follows(&key) {
-            self.outbox.send_again(key);
-        }
-    }
+fn encode(words: &[&[u8]]) -> Reply {
+    let mut record = Reply::default();
+    record.array(words.len());
+    words.iter().for_each(|word| record.bulk(word));
+    record
 }
 
 /// Whether a command on a single key changes only a part of it.

@@ -34,7 +34,7 @@ pub fn begin_export(core: &mut Core, slots: SlotSet, target: NodeId, asked: Opti
     let numbers: Vec<Slot> = slots.iter().collect();
     let name = register_export(core, slots, target, asked.as_ref().map(|request| request.name));
     notice!("Slot migration {name} started: exporting {} slots to node {target}.", numbers.len());
-    core.update_event_recording();
+    core.update_recording();
     spawn_between_scripts(core, move |core| async move {
         let task = Task { core, name, slots: numbers, target, is_paused: Cell::new(false) };
         let mut duplicated_bytes = 0;
@@ -56,7 +56,6 @@ fn end_export(
     migration.exports.end(name);
     cluster.end_grant(slots, env.bus_now());
     core.cluster_changed();
-    core.update_event_recording();
     core.update_recording();
     if is_paused {
         slots.iter().for_each(|slot| core.migration.migrate.migrating_keys.allow_writes(*slot));
@@ -90,7 +89,7 @@ fn register_export(core: &mut Core, slots: SlotSet, target: NodeId, name_at_redi
         0 => usize::MAX,
         limit_of_replicas => limit_of_replicas as usize,
     };
-    core.migration.exports.begin(name, slots, Outbox::new(peer, changes_max));
+    core.migration.exports.begin(name, Outbox::new(slots, peer, changes_max));
     name
 }
 

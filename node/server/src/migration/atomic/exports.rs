@@ -3,22 +3,18 @@
 
 use std::io;
 
-use base::{NodeId, Slot, key_slot};
-use bytes::Bytes;
+use base::{NodeId, Slot};
 use cluster::SlotSet;
-use commands::Args;
-use commands::table::{Command, Group};
-use store::DbIndex;
+use resp::Reply;
+use store::{Databases, DbIndex};
 
 use crate::client::task_channels::PromisedChannel;
-use crate::keyspace::Data;
-use crate::migration::atomic::changes::{describe_command, describe_deletion};
+use crate::migration::atomic::changes::read_record;
 use crate::migration::atomic::outbox::Outbox;
 
 /// Slots that are being migrated to another process.
 struct Export {
     name: NodeId,
-    slots: SlotSet,
     outbox: Outbox,
     /// Set when the migration must stop.
     error: Option<MigrationError>,
@@ -59,9 +55,9 @@ pub struct Exports {
 }
 
 impl Exports {
-    /// Adds an export of `slots`.
-    pub fn begin(&mut self, name: NodeId, slots: SlotSet, outbox: Outbox) {
-        self.running.push(Export { name, slots, outbox, error: None, snapshot_channel: None });
+    /// Adds an export.
+    pub fn begin(&mut self, name: NodeId, outbox: Outbox) {
+        self.running.push(Export { name, outbox, error: None, snapshot_channel: None });
     }
 
     /// Removes an export.
@@ -75,18 +71,13 @@ impl Exports {
 
     /// Whether `slot` is being exported.
     pub fn holds_slot(&self, slot: Slot) -> bool {
-        self.running.iter().any(|export| export.slots.contains(slot))
+        self.running.iter().any(|export| export.outbox.slots.contains(slot))
     }
 
     /// The slots of each export.
     #[inline]
     pub fn slot_sets(&self) -> impl Iterator<Item = &SlotSet> {
-        self.running.iter().map(|export| &export.slots)
-    }
-
-    /// Whether any export sends the commands that change a key, which must then be recorded.
-    pub fn follows_keys(&self) -> bool {
-        self.running.iter().any(|export| export.outbox.follows_any())
+        self.running.iter().map(|export| &export.outbox.slots)
     }
 
     /// The memory of the commands that are not sent yet, in bytes.
@@ -94,42 +85,9 @@ impl Exports {
         self.running.iter().map(|export| export.outbox.buffered_bytes()).sum()
     }
 
-    /// Records that `key` was written or deleted.
-    pub fn key_changed(&mut self, db: DbIndex, key: &Bytes) {
-        if let Some(outbox) = self.outbox_for(key) {
-            outbox.key_changed((db, key.clone()));
-        }
-    }
-
-    /// Records that `key` had expired and was deleted.
-    pub fn key_expired(&mut self, db: DbIndex, key: &Bytes) {
-        if let Some(outbox) = self.outbox_for(key) {
-            outbox.send_again((db, key.clone()));
-        }
-    }
-
-    /// Records what a command has done, after its keys were reported. Changes of consumer groups, such as that of XACK,
-    /// report no key: they do not count for WATCH.
-    pub fn command_ran(&mut self, data: &Data, command: &Command, args: &Args<'_>) {
-        if command.group == Group::Stream && data.effects().dirty > 0 {
-            let db = data.keys().selected();
-            let _ = command.each_key(args, &mut |i| self.key_changed(db, &Bytes::copy_from_slice(args[i])));
-        }
-        self.following().for_each(|outbox| describe_command(outbox, data.keys(), args, data.effects()));
-    }
-
-    /// Records a deletion that no command has asked for. Replicas get `words` for it.
-    pub fn deleted(&mut self, data: &Data, words: &[&[u8]]) {
-        self.following().for_each(|outbox| describe_deletion(outbox, data.keys(), words));
-    }
-
-    fn following(&mut self) -> impl Iterator<Item = &mut Outbox> {
-        self.running.iter_mut().map(|export| &mut export.outbox).filter(|outbox| outbox.follows_any())
-    }
-
-    fn outbox_for(&mut self, key: &[u8]) -> Option<&mut Outbox> {
-        let export = self.running.iter_mut().find(|export| export.slots.contains(key_slot(key)))?;
-        Some(&mut export.outbox)
+    /// See [`read_record`].
+    pub fn read(&mut self, keys: &Databases, db: DbIndex, record: &Reply) {
+        self.running.iter_mut().for_each(|export| read_record(&mut export.outbox, keys, db, record));
     }
 
     /// Fails all exports.
@@ -165,7 +123,7 @@ impl Exports {
 
     /// The slots of an export.
     pub fn slots(&self, name: NodeId) -> Option<&SlotSet> {
-        self.running.iter().find(|export| export.name == name).map(|export| &export.slots)
+        self.running.iter().find(|export| export.name == name).map(|export| &export.outbox.slots)
     }
 
     /// What an export still has to send.

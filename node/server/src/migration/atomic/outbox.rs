@@ -13,6 +13,8 @@ use std::mem;
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use bytes::Bytes;
+use cluster::SlotSet;
+use resp::Reply;
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
 use store::serialize::writer::Writer;
 use store::{Databases, DbIndex, EntryRef, Type};
@@ -70,6 +72,7 @@ pub enum Encoded {
 
 /// What an export still has to send.
 pub struct Outbox {
+    pub slots: SlotSet,
     peer: Peer,
     dirty: HashSet<Key>,
     /// The followed keys, with the bytes that it took to send each. None of them is dirty.
@@ -88,8 +91,9 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    pub fn new(peer: Peer, changes_max: usize) -> Outbox {
+    pub fn new(slots: SlotSet, peer: Peer, changes_max: usize) -> Outbox {
         Outbox {
+            slots,
             peer,
             dirty: HashSet::new(),
             followed: HashMap::new(),
@@ -106,38 +110,33 @@ impl Outbox {
         self.peer
     }
 
-    pub fn follows_any(&self) -> bool {
-        !self.followed.is_empty()
-    }
-
-    pub fn follows(&self, key: &Key) -> bool {
-        self.followed.contains_key(key)
-    }
-
     /// The memory of the commands that are not sent yet, in bytes.
     pub fn buffered_bytes(&self) -> usize {
         self.changes.len() + self.ready.len()
     }
 
-    /// Records a change of `key`. If it is followed, the change must also be described (`changes`).
-    pub fn key_changed(&mut self, key: Key) {
-        if !self.follows(&key) {
-            self.dirty.insert(key);
-        }
+    /// A key of the export; `None` for one of another slot.
+    fn key(&self, db: DbIndex, name: &[u8]) -> Option<Key> {
+        self.slots.contains(key_slot(name)).then(|| (db, Bytes::copy_from_slice(name)))
     }
 
-    /// Has `key` sent again whole, even if it is followed.
-    pub fn send_again(&mut self, key: Key) {
+    /// Makes a key dirty, even if it is followed.
+    pub fn send_again(&mut self, db: DbIndex, name: &[u8]) {
+        let Some(key) = self.key(db, name) else { return };
         self.followed_bytes -= self.followed.remove(&key).unwrap_or(0);
         self.dirty.insert(key);
     }
 
-    /// Queues a command in `db` that changes a followed key.
-    pub fn add_change(&mut self, db: DbIndex, words: &[&[u8]]) {
+    /// Queues a command that changes a key, if that is followed. Otherwise the key becomes dirty.
+    pub fn add_change(&mut self, db: DbIndex, name: &[u8], record: &Reply) {
+        if self.key(db, name).is_none_or(|key| !self.followed.contains_key(&key)) {
+            return self.send_again(db, name);
+        }
         probe::mark(Mark::ExportSendsChange);
-        let mut command = if self.changes_db.replace(db) == Some(db) { Vec::new() } else { select(db) };
-        resp::write_command(&mut command, words.iter());
-        self.changes.raw(&command);
+        if self.changes_db.replace(db) != Some(db) {
+            self.changes.raw(&select(db));
+        }
+        record.segments().for_each(|part| self.changes.raw(part.bytes()));
         self.changes.limit_slack();
         if self.changes.len() > self.followed_bytes.min(self.changes_max) {
             probe::mark(Mark::ExportDropsChanges);
@@ -146,14 +145,19 @@ impl Outbox {
         }
     }
 
-    /// Queues the renaming of the followed key `from`, within its database and its slot.
-    pub fn rename(&mut self, from: Key, to: Key) {
-        let bytes = self.followed.remove(&from).unwrap_or(0);
-        self.dirty.remove(&to);
-        self.followed_bytes -= self.followed.insert(to.clone(), bytes).unwrap_or(0);
-        self.add_change(from.0, &[b"RENAME", &from.1, &to.1]);
+    /// Takes a RENAME. Within its slot, a followed key stays followed.
+    pub fn rename(&mut self, db: DbIndex, from: &[u8], to: &[u8], record: &Reply) {
+        self.send_again(db, to);
+        if let Some((old, new)) = self.key(db, from).zip(self.key(db, to))
+            && key_slot(from) == key_slot(to)
+            && let Some(bytes) = self.followed.remove(&old)
+        {
+            self.dirty.remove(&new);
+            self.followed.insert(new, bytes);
+            self.add_change(db, to, record);
+        }
         // The queue may be dropped, and then the target still has the old key.
-        self.dirty.insert(from);
+        self.send_again(db, from);
     }
 
     /// Makes the queued changes the next commands to send, and takes the keys that must be sent again. Together they
@@ -189,7 +193,7 @@ impl Outbox {
     /// Begins to encode a key for the first time, or `again`. It counts as gone if it has expired before `now_ms`. `None`
     /// if the key is taken care of: it is followed, or it was written before its first turn and goes with the dirty keys.
     pub fn begin(&mut self, key: Key, again: bool, now_ms: u64) -> Option<Encoding> {
-        if self.follows(&key) || !again && self.dirty.contains(&key) {
+        if self.followed.contains_key(&key) || !again && self.dirty.contains(&key) {
             return None;
         }
         // Some of them may be from when this key was followed.

@@ -183,12 +183,7 @@ impl<'a> Sender<'a> {
         if self.with_outbox(|outbox, keys| outbox.peer() == Peer::Redis && encoding.is_json(keys))? {
             return Err(MigrationError::Failed(MAY_LACK_JSON.into()));
         }
-        let (encoded, follows) =
-            self.with_outbox(|outbox, keys| (outbox.encode(encoding, keys), outbox.follows_any()))?;
-        if follows && !self.core.borrow().data.is_recording() {
-            self.core.borrow_mut().update_recording();
-        }
-        Ok(encoded)
+        self.with_outbox(|outbox, keys| outbox.encode(encoding, keys))
     }
 
     /// Holds the writes to a large key until all of it is encoded. They do not wait for the network or the target.
