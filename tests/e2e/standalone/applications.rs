@@ -29,18 +29,20 @@ struct Application {
     log: PathBuf,
 }
 
+/// The end of a log, without repetitions.
+fn last_lines(log: &Path) -> String {
+    let log = fs::read_to_string(log).unwrap_or_default();
+    let mut lines: Vec<&str> = log.lines().collect();
+    lines.dedup();
+    lines[lines.len().saturating_sub(30)..].join("\n")
+}
+
 impl Drop for Application {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
         if std::thread::panicking() {
-            let log = fs::read_to_string(&self.log).unwrap_or_default();
-            let lines: Vec<&str> = log.lines().collect();
-            eprintln!(
-                "the log of {} ends:\n{}",
-                self.name,
-                lines[lines.len().saturating_sub(30)..].join("\n")
-            );
+            eprintln!("the log of {} ends:\n{}", self.name, last_lines(&self.log));
         }
         let _ = fs::remove_file(&self.log);
     }
@@ -75,10 +77,11 @@ impl Applications {
         let mut master = group.master().client();
         let sent: Vec<Value> =
             self.0.iter().map(|one| master.line(&format!("INCR sent:{}", one.name))).collect();
-        for (Application { name, child, .. }, sent) in self.0.iter_mut().zip(sent) {
+        for (Application { name, child, log }, sent) in self.0.iter_mut().zip(sent) {
             let Value::Integer(sent) = sent else { panic!("{sent}") };
             wait_until(&format!("{name} does new jobs"), || {
-                assert_eq!(child.try_wait().expect("a child of ours"), None, "{name} has ended");
+                let status = child.try_wait().expect("a child of ours");
+                assert_eq!(status, None, "{name} has ended:\n{}", last_lines(log));
                 let done = master.line(&format!("ZCOUNT done:{name} {sent} +inf"));
                 matches!(done, Value::Integer(done) if done >= ENOUGH)
             });
