@@ -66,6 +66,8 @@ pub(crate) struct Probe {
 struct Absence {
     /// The first refused connection.
     since: u64,
+    /// The latest one.
+    last_refusal: u64,
     /// The first pong after that.
     answered: Option<u64>,
 }
@@ -74,6 +76,11 @@ impl Probe {
     /// Since when the node's process is known to be gone, unless the next one serves by now.
     pub(crate) fn gone_since(&self) -> Option<u64> {
         self.absence.map(|absence| absence.since)
+    }
+
+    /// Whether the node's port has refused a connection after this `time`.
+    pub(crate) fn has_refused_since(&self, time: u64) -> bool {
+        self.absence.is_some_and(|absence| absence.last_refusal > time)
     }
 }
 
@@ -111,9 +118,9 @@ impl Cluster {
     /// Handles a refused connection: no process listens on the port of `node`.
     pub(crate) fn connection_refused(&mut self, node: NodeIndex, now: u64) {
         let probe = &mut self.nodes[node].probe;
-        if probe.absence.is_none_or(|absence| absence.answered.is_some()) {
-            probe.absence = Some(Absence { since: now, answered: None });
-        }
+        let since =
+            probe.absence.filter(|absence| absence.answered.is_none()).map_or(now, |absence| absence.since);
+        probe.absence = Some(Absence { since, last_refusal: now, answered: None });
         if !probe.reached || !self.config.fast_failure_detection {
             return;
         }

@@ -28,7 +28,9 @@ impl Cluster {
         let validity = self.config.repl_ping_period_s * 1000
             + self.config.node_timeout * (factor.unwrap_or(USUAL_VALIDITY_FACTOR) + 1);
         let is_too_old = self.clock > node.data_received.max(node.created) + validity;
-        node.probe.gone_since().is_none() && !is_too_old && !node.flags.has(Flags::NOFAILOVER)
+        // Its next process can synchronize and be elected before it has answered a ping.
+        let is_gone = node.probe.has_refused_since(node.data_received);
+        !is_gone && !is_too_old && !node.flags.has(Flags::NOFAILOVER)
     }
 }
 

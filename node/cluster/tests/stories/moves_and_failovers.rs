@@ -205,6 +205,20 @@ fn a_move_waits_for_a_silent_replica_but_not_for_a_dead_one() {
 }
 
 #[test]
+fn a_move_waits_for_a_restarted_replica_from_its_first_packet_on() {
+    let (mut net, _) = cluster();
+    net.kill(TARGET_REPLICA);
+    net.advance(6000);
+    net.restart(TARGET_REPLICA);
+    // The master has not connected to it yet.
+    net.with(TARGET_REPLICA, |node, now| node.tick(now));
+    assert_eq!(net.nodes[2].electable_replicas(), 1);
+    net.kill(TARGET_REPLICA);
+    net.advance(3000);
+    assert_eq!(net.nodes[2].electable_replicas(), 0);
+}
+
+#[test]
 fn a_master_that_was_replaced_long_ago_does_not_win_a_slot_in_doubt() {
     let (mut net, slot) = cluster();
     net.kill(0);
