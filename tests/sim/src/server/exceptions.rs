@@ -11,7 +11,7 @@ use super::history::{Aof, End, Ending, Files, Handover, History, Move};
 use super::scripts::has_interrupted;
 use super::tally::{
     AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
-    NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, REPLICA_IN_MOVE,
+    NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, PARTED, REPLICA_IN_MOVE,
     SEVERAL_FAULTS, SOME_AOFS, SPLIT, STALE_READ, TWO_PARTS,
 };
 use super::topology::contains;
@@ -225,7 +225,7 @@ impl Judge<'_> {
         let crosses_slots = self.books.records[write.record].crosses_slots();
         (write.old_tear.or(SPLIT.when(write.is_split)).or(self.cut_script(write)))
             .or(SOME_AOFS.when(crosses_slots && self.history.ends.iter().any(is_switching)))
-            .or_else(|| CORES_APART.when(self.may_span_cores(write) && self.may_lose_one_part(write)))
+            .or_else(|| self.may_span_cores(write).then(|| self.loss_of_one_part(write))?)
             .or_else(|| self.interruption(write).filter(|_| self.may_lose_either_part(write)))
     }
 
@@ -256,13 +256,15 @@ impl Judge<'_> {
         self.moves_with(write).any(|moved| moved.is_key_by_key && moved.span.from <= write.acknowledged())
     }
 
-    /// Whether one shard of a cluster may lose its part of a write while another keeps its own.
-    fn may_lose_one_part(&self, write: &Write) -> bool {
+    /// Why one shard of a cluster may lose its part of a write while another keeps its own.
+    fn loss_of_one_part(&self, write: &Write) -> Option<Exception> {
         // Without the directive, such a write must be refused, unless a script hides it behind a declared hash tag.
         let is_allowed = self.setup.allows_cross_slot || write.hides_keys;
         let are_parted = self.moves_with(write).any(|moved| moved.is_between_processes);
         let is_interrupted = self.setup.is_synchronous && write.outcome == Outcome::Unknown && is_allowed;
-        is_interrupted || (self.setup.has_replicas() || are_parted) && self.loss(write).is_some()
+        CORES_APART
+            .when(is_interrupted || self.setup.has_replicas() && self.loss(write).is_some())
+            .or_else(|| PARTED.when(are_parted && self.loss(write).is_some()))
     }
 
     /// Why a script may have failed after its first write. As in Redis Cluster, it must declare the keys that another node

@@ -55,13 +55,14 @@ async fn order_move(world: &'static World, source: Node, order: &str) -> Option<
     Some(())
 }
 
-/// Whether a node lists an atomic migration that has not ended.
+/// Whether a node lists an atomic migration that has not ended, or cannot tell because of a script.
 pub async fn is_migrating(world: &'static World, node: Node) -> bool {
     let is_running = |pair: &[Value]| {
         pair[0].text() == "state" && !["success", "failed", "cancelled"].contains(&pair[1].text())
     };
     let Some(migrations) = world.ask(node, "CLUSTER GETSLOTMIGRATIONS").await else { return false };
-    migrations.items().iter().any(|migration| migration.items().chunks_exact(2).any(is_running))
+    migrations.error().is_some_and(|error| error.starts_with("BUSY"))
+        || migrations.items().iter().any(|migration| migration.items().chunks_exact(2).any(is_running))
 }
 
 /// Moves a slot that has keys atomically, alone or with its neighbors.

@@ -66,6 +66,7 @@ exceptions! {
         TWO_PARTS: "* a tagged script leaves its hash tag, and other requests run before it has the lock",
         FOREIGN_KEY: "a script fails on an undeclared key of another node",
         CORES_APART: "* the cores of a process are replicated and fail over separately",
+        PARTED: "a process loses an unsaved write, one of whose slots has moved to another process",
         SOME_AOFS: "* an end while only some cores have an AOF",
     }
     PIPELINES {
