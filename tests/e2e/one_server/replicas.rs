@@ -85,6 +85,43 @@ fn the_stream_is_that_of_one_server() {
 }
 
 #[test]
+fn an_expired_key_is_deleted_before_a_command_on_several_cores_passes_over_it() {
+    let server = Server::start(3, &[]);
+    let (mut stream, client) = (Stream::open(&server), &mut server.client_on(1));
+    (0..3).for_each(|core| expect(&mut server.core(core), "DEBUG SET-ACTIVE-EXPIRE 0", "+OK"));
+    for (db, request, wanted) in [
+        (0, "COPY a b", "multi;del b;copy a b;exec"),
+        (0, "RENAMENX a b", "multi;del b;renamenx a b;exec"),
+        (0, "BITOP OR c a b", "multi;del b;bitop or c a b;exec"),
+        (1, "COPY a b DB 1", "multi;del b;select 0;copy a b db 1;exec"),
+    ] {
+        expect(
+            client,
+            &format!("SELECT {db};SET b old PX 1;SELECT 0;SET a new;SET {{b}}later 1 PX 1"),
+            "+OK",
+        );
+        wait_until("the keys expire", || client.line("EXISTS {b}later").to_string() == ":0");
+        stream.take(client);
+        expect(client, request, ":");
+        let found = stream.take(client).replace("unlink", "del").replace("select 1;", "");
+        assert_eq!(found, wanted);
+    }
+}
+
+#[test]
+fn a_pop_follows_the_swap_that_has_brought_its_key() {
+    let server = Server::start(3, &[]);
+    let (mut stream, client) = (Stream::open(&server), &mut server.client_on(0));
+    let mut waiter = server.client_on(1);
+    super::send(&mut waiter, "BLPOP c 0");
+    wait_until("it waits", || client.info("blocked_clients") == "1");
+    expect(client, "SELECT 1;RPUSH c job;SELECT 0;SET a 0", "+OK");
+    stream.take(client);
+    expect(client, "MULTI;INCR a;SWAPDB 0 1;EXEC", "*[:1, +OK]");
+    assert_eq!(stream.take(client), "multi;incr a;swapdb 0 1;exec;lpop c");
+}
+
+#[test]
 fn a_slot_that_moves_between_cores_is_no_change() {
     // With an AOF the keys are copied.
     for appendonly in ["no", "yes"] {

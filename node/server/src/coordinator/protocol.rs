@@ -363,12 +363,12 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
         Some(Ticket { number: *number.get_or_insert_with(|| core.mesh.gates().next_ticket()), cores })
     };
     let writes = ties_own_log || shares.iter().any(|share| share.has_writes);
-    let (has_stream, lags) =
-        (core.propagation.journal().is_on(), shares.iter().any(|share| share.awaits_stream));
+    let needs_stream = core.propagation.journal().is_on()
+        && shares.iter().any(|share| share.has_writes || share.awaits_stream);
     let tickets = Tickets {
         aof: ticket(&|core_index, share| writes && share.awaits_aof || ties_own_log && core_index == own),
-        // Any of the cores may have a reply that tells of a record which is not in the stream.
-        stream: ticket(&|_, share| has_stream && (lags || share.has_writes)),
+        // A core that has logged nothing may still have a reply that depends on the others, or a write, as after SWAPDB.
+        stream: ticket(&|_, _| needs_stream),
     };
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);

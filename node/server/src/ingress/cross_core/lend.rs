@@ -25,7 +25,7 @@ use crate::ingress::cross_core::locate::locate;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::route::{CROSS_SLOT, TRY_AGAIN};
-use crate::writes::{in_database, key_exists, with_expired_keys};
+use crate::writes::{in_database, key_exists, prepare_other_database, with_expired_keys};
 
 /// The slots of a command, each with its owner and the place of its table while that is lent.
 struct Loans(BTreeMap<Slot, (u16, Mutex<SlotTable>)>);
@@ -140,6 +140,8 @@ fn run_borrowing(
 ) -> (Parcel<Outcome>, Parcel<Option<OwnersPart>>, bool) {
     let (index, request) =
         (core.env.index(), Request { context: ExecContext { tracks: false, ..request.context }, ..request });
+    // Below, an expired key is only hidden, and a replica that repeats the command would find it.
+    prepare_other_database(core, request.command, &Args::new(request.words), request.context);
     loans.each(
         |owner| owner != index,
         |slot, table| core.data.keys_mut().borrow_table(slot, std::mem::take(table)),
