@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use kit::wait_until;
+use kit::{Client, free_ports, wait_until};
 
 use super::without_lock::lock_count;
 use super::{Server, expect, next, send};
@@ -69,15 +69,41 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
     }
 }
 
+/// Returns the caller of a slow script that has begun on the first core, and will end on the last.
+fn begin_straying(server: &Server) -> Client {
+    let mut caller = server.client_on(0);
+    let script = format!("redis.log(redis.LOG_WARNING, 'it has begun') {COUNT}");
+    let sha = caller.call(&["SCRIPT", "LOAD", &script]).text();
+    expect(&mut caller, "CONFIG SET busy-reply-threshold 600000", "+OK");
+    send(&mut caller, &format!("EVALSHA {sha} 1 {{b}}n {{a}} 50000000"));
+    wait_until("the script runs", || server.process.log().contains("it has begun"));
+    caller
+}
+
 #[test]
 fn a_pause_does_not_begin_between_the_parts_of_a_script() {
     let server = Server::start(4, &TAGGED);
-    let (mut caller, mut operator) = (server.client_on(0), server.client_on(1));
-    let script = format!("redis.log(redis.LOG_WARNING, 'it has begun') {COUNT}");
-    let sha = caller.call(&["SCRIPT", "LOAD", &script]).text();
-    send(&mut caller, &format!("EVALSHA {sha} 1 {{b}}n {{a}} 50000000"));
-    wait_until("the script runs", || server.process.log().contains("it has begun"));
+    let (mut operator, _caller) = (server.client_on(1), begin_straying(&server));
     expect(&mut operator, "MULTI;CLIENT PAUSE 1 WRITE;MGET {b}n {a}built;EXEC", "*[+OK, *[1, 1]]");
+}
+
+#[test]
+fn the_process_does_not_become_a_replica_between_the_parts_of_a_script() {
+    let server = Server::start(4, &TAGGED);
+    let (mut operator, mut caller) = (server.client_on(1), begin_straying(&server));
+    expect(&mut operator, &format!("REPLICAOF 127.0.0.1 {}", free_ports(1)), "+OK");
+    assert_eq!(next(&mut caller), ":1");
+}
+
+#[test]
+fn a_slot_is_not_taken_away_under_a_script() {
+    let command = format!("CLUSTER DELSLOTS {}", base::key_slot(b"a"));
+    for (request, reply) in [(format!("MULTI;{command};EXEC"), "*[+OK]"), (command, "+OK")] {
+        let server = Server::start(4, &TAGGED);
+        let (mut operator, mut caller) = (server.core(3), begin_straying(&server));
+        expect(&mut operator, &request, reply);
+        assert_eq!(next(&mut caller), ":1");
+    }
 }
 
 #[test]

@@ -118,19 +118,14 @@ impl Core {
     /// A script keeps the process busy, or the process is stopping.
     pub fn announce_obstacle(&mut self) -> Result<(), Error> {
         let process = self.env.process().clone();
-        let announce = |core: &mut Core| {
-            let state = &mut core.coordinator;
-            state.publish_obstacles(&process, true, state.refuses);
-        };
         if !process.has_ingress() {
             return Ok(());
         }
+        self.coordinator.publish_obstacles(&process, true, self.coordinator.refuses);
         if self.coordinator.in_transaction() || self.propagation.in_batch() || !has_siblings(self) {
-            announce(self);
             return Ok(());
         }
         probe::mark(Mark::ObstacleTakesLock);
-        self.between_transactions(&CoreSet::ALL, announce)?;
         // A script that runs without the lock can also come to this core, if it leaves its slot.
         for core_index in self.sibling_cores() {
             while self.mesh.gates().is_reserved(core_index) {
@@ -140,7 +135,8 @@ impl Core {
                 busy.map_or(Ok(()), Err)?;
             }
         }
-        Ok(())
+        // Last, because such a script exchanges its reservation for the lock.
+        self.between_transactions(&CoreSet::ALL, |_| ())
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.

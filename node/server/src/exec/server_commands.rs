@@ -3,12 +3,13 @@
 //! The handlers are in their subjects. `run_call` matches on [`ServerCommand`], the enum of the command table, so the
 //! compiler reports a row without a handler.
 
-use commands::CommandResult;
 use commands::table::{self, Run, ServerCommand};
+use commands::{CommandResult, Error};
 
 use crate::admin::{command, config, debug, help, hotkeys, memory, modules, report, server};
 use crate::client::call::Call;
 use crate::client::handlers;
+use crate::client::transaction::exec_abort_for;
 use crate::cluster_node::maintenance;
 use crate::connections::handlers::{acl, client, connection};
 use crate::connections::permissions;
@@ -23,8 +24,8 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Err(permissions::refuse_call(core, call, denial));
     }
     if may_break_promise(call, core.coordinator.has_lock()) {
-        if may_obstruct_scripts(call.kind) && core.cluster.myself().is_master() && !core.data.is_replaying() {
-            core.announce_obstacle()?;
+        if may_obstruct_scripts(call) && core.cluster.myself().is_master() && !core.data.is_replaying() {
+            core.announce_obstacle().map_err(|error| refuse(core, call, error))?;
         }
         core.close_gate();
     }
@@ -232,10 +233,23 @@ fn reset(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Whether a command begins to take keys away from this core.
-fn may_obstruct_scripts(kind: ServerCommand) -> bool {
-    use ServerCommand::{ClusterDelslots, ClusterDelslotsrange, ClusterSetslot, Migrate};
-    matches!(kind, ClusterDelslots | ClusterDelslotsrange | ClusterSetslot | Migrate)
+/// Whether a call begins to take keys away from this core. A transaction cannot wait for scripts once it has begun.
+fn may_obstruct_scripts(call: &Call<'_>) -> bool {
+    use ServerCommand::{ClusterDelslots, ClusterDelslotsrange, ClusterSetslot, Exec, Migrate};
+    let takes = |run: &Run| {
+        matches!(run, Run::Server(ClusterDelslots | ClusterDelslotsrange | ClusterSetslot | Migrate))
+    };
+    let mut queue = call.client.transaction().into_iter().flat_map(|transaction| transaction.queue());
+    takes(&call.command.run) || call.kind == Exec && queue.any(|queued| takes(&queued.command.run))
+}
+
+/// The error of a call that cannot begin. EXEC discards its transaction.
+fn refuse(core: &mut Core, call: &mut Call<'_>, error: Error) -> Error {
+    if call.kind != ServerCommand::Exec {
+        return error;
+    }
+    multi::handlers::drop_transaction(core, call.client);
+    exec_abort_for(&error)
 }
 
 /// Whether a call may change what the gate of the core can promise. A transaction must close the gate before it

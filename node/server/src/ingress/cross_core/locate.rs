@@ -7,6 +7,7 @@
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::Cluster;
+use commands::table::ServerCommand::{Failover, Replicaof, Slaveof};
 use commands::table::{CommandRef, Run};
 use commands::{Args, Error, table};
 use smallvec::SmallVec;
@@ -160,7 +161,8 @@ pub fn admit_across_cores(
         return ask_cores(core, &cores, question);
     }
     // A message touches no data, and scripts send many.
-    let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB);
+    let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB)
+        || matches!(command.run, Run::Server(Replicaof | Slaveof | Failover));
     if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(&core.env, command) {
         return ask_cores(core, &core.all_cores(), question);
     }
@@ -182,7 +184,7 @@ fn ask_cores(core: &mut Core, cores: &[u16], question: Question) -> Result<(), O
         // A script or SORT can come to any key, and cannot wait then, not even to read.
         let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
         let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
-        // A script that has left its slot waits for the lock. A pause must not begin before it has written all.
+        // A script that has left its slot waits for the lock. No pause or change of role may come before its end.
         let is_mid_script = question.demand.may_wait
             && !core.scripting.is_running()
             && core.mesh.gates().is_reserved(core.env.index());

@@ -69,8 +69,11 @@ fn shared<R>(core: &Core, work: impl FnOnce(&mut Shared) -> R) -> R {
     core.shared.replication.with(work)
 }
 
+/// Whether a script is suspended, or has left its slot and waits for the lock.
 fn is_any_core_busy(core: &mut Core) -> bool {
-    core.on_cores(&core.all_cores(), |core| core.scripting.is_busy()).contains(&true)
+    let is_busy =
+        |core: &mut Core| core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
+    core.on_cores(&core.all_cores(), is_busy).contains(&true)
 }
 
 /// Whether MIGRATE may have left the keys of a slot on two cores.
