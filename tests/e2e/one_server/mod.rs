@@ -14,6 +14,7 @@ mod replicas;
 mod roles;
 mod scripts;
 mod search;
+mod stream;
 mod tagged_scripts;
 mod transfers;
 mod unix_socket;
