@@ -139,10 +139,10 @@ impl TrafficStats {
         self.keys += u64::try_from(admin.call(&["DBSIZE"])?.integer()).unwrap_or(0);
         let (mut cursor, mut seen) = ("0".to_string(), 0);
         while seen < SAMPLE {
-            let Value::List(page) = admin.call(&["SCAN", &cursor, "COUNT", "200"])? else { break };
+            let Value::Array(page) = admin.call(&["SCAN", &cursor, "COUNT", "200"])? else { break };
             let [next, keys] = &page[..] else { break };
-            for key in keys.list() {
-                let Value::Text(name) = key else { continue };
+            for key in keys.items() {
+                let Value::Bulk(name) = key else { continue };
                 self.look_at(admin, name)?;
                 seen += 1;
             }

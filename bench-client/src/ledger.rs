@@ -186,8 +186,8 @@ impl Ledger {
 pub fn judge(key: u64, entry: Entry, value: &Value, findings: &mut Findings) {
     findings.checked += 1;
     let found = match value {
-        Value::Nil => 0,
-        Value::Text(bytes) => match read_value(key, bytes) {
+        Value::Null => 0,
+        Value::Bulk(bytes) => match read_value(key, bytes) {
             Some(number) => number + 1,
             None => {
                 findings.corrupt += 1;
@@ -259,10 +259,10 @@ mod tests {
             judge(7, entry, &value, &mut findings);
             (findings.lost, findings.lost_waited, findings.corrupt)
         };
-        assert_eq!(judged(Value::Text(value(7, 11, 64))), (0, 0, 0));
-        assert_eq!(judged(Value::Text(value(7, 20, 64))), (0, 0, 0), "a later write without an answer");
-        assert_eq!(judged(Value::Text(value(7, 9, 64))), (1, 0, 0));
-        assert_eq!(judged(Value::Nil), (1, 1, 0));
-        assert_eq!(judged(Value::Text(b"junk".to_vec())), (0, 0, 1));
+        assert_eq!(judged(Value::Bulk(value(7, 11, 64))), (0, 0, 0));
+        assert_eq!(judged(Value::Bulk(value(7, 20, 64))), (0, 0, 0), "a later write without an answer");
+        assert_eq!(judged(Value::Bulk(value(7, 9, 64))), (1, 0, 0));
+        assert_eq!(judged(Value::Null), (1, 1, 0));
+        assert_eq!(judged(Value::Bulk(b"junk".to_vec())), (0, 0, 1));
     }
 }

@@ -69,8 +69,8 @@ impl Target {
 
     /// The index of the first key of the command `name`, according to the server; 0 if it has none.
     pub fn first_key(&self, admin: &mut Admin, name: &str) -> Option<usize> {
-        let Value::List(rows) = admin.try_call(&["COMMAND", "INFO", name]).ok()? else { return None };
-        usize::try_from(rows.first()?.list().get(3)?.integer()).ok()
+        let Value::Array(rows) = admin.try_call(&["COMMAND", "INFO", name]).ok()? else { return None };
+        usize::try_from(rows.first()?.items().get(3)?.integer()).ok()
     }
 
     /// Asks the server which commands of `workload` only read, and where their keys are.
@@ -78,8 +78,8 @@ impl Target {
         let mut admin = self.admin(self.address)?;
         for command in &mut workload.commands {
             let name = command.template.name();
-            let Value::List(rows) = admin.try_call(&["COMMAND", "INFO", &name])? else { continue };
-            let Some([_, _, Value::List(flags), first_key, ..]) = rows.first().map(Value::list) else {
+            let Value::Array(rows) = admin.try_call(&["COMMAND", "INFO", &name])? else { continue };
+            let Some([_, _, Value::Array(flags), first_key, ..]) = rows.first().map(Value::items) else {
                 continue;
             };
             command.reads = flags.iter().any(|flag| flag.text() == "readonly");
@@ -103,8 +103,8 @@ impl Target {
 
 fn check_resp3(admin: &mut Admin) -> Result<(), String> {
     let mut probe = admin.try_call(&["COMMAND", "INFO", "HELLO"])?;
-    if let Value::List(rows) = &mut probe
-        && matches!(rows.first(), Some(Value::List(_)))
+    if let Value::Array(rows) = &mut probe
+        && matches!(rows.first(), Some(Value::Array(_)))
     {
         return Ok(());
     }

@@ -82,8 +82,8 @@ impl Map {
     fn apply(&mut self, slots: &Value, from: SocketAddr) {
         self.owners.fill(NO_OWNER);
         self.replicas.iter_mut().for_each(Vec::clear);
-        for range in slots.list() {
-            let [first, last, master, replicas @ ..] = range.list() else { continue };
+        for range in slots.items() {
+            let [first, last, master, replicas @ ..] = range.items() else { continue };
             let Some(owner) = node_address(master, from).and_then(|a| self.index_of(a)) else { continue };
             let (first, last) = (first.integer().max(0) as usize, last.integer().max(0) as usize);
             if let Some(owners) = self.owners.get_mut(first..=last.max(first)) {
@@ -100,10 +100,11 @@ impl Map {
     }
 }
 
-/// The address in a node entry of `CLUSTER SLOTS`. An empty host means the node that replied.
+/// The address in a node entry of `CLUSTER SLOTS`. An empty or null host means the node that replied.
 fn node_address(entry: &Value, from: SocketAddr) -> Option<SocketAddr> {
-    let [host, port, ..] = entry.list() else { return None };
-    let (host, port) = (host.text(), u16::try_from(port.integer()).ok()?);
+    let [host, port, ..] = entry.items() else { return None };
+    let host = if *host == Value::Null { String::new() } else { host.text() };
+    let port = u16::try_from(port.integer()).ok()?;
     match &host[..] {
         "" => Some(SocketAddr::new(from.ip(), port)),
         "?" => None,
@@ -197,7 +198,7 @@ mod tests {
     use super::*;
 
     fn entry(host: &str, port: i64) -> Value {
-        Value::List(vec![Value::Text(host.into()), Value::Integer(port), Value::Text(b"id".to_vec())])
+        Value::Array(vec![Value::Bulk(host.into()), Value::Integer(port), Value::Bulk(b"id".to_vec())])
     }
 
     #[test]
@@ -205,10 +206,10 @@ mod tests {
         let from: SocketAddr = "10.0.0.1:7000".parse().unwrap();
         let mut map = Map { cluster: true, ..Map::single(from) };
         let range = |a, b, nodes: Vec<Value>| {
-            Value::List([vec![Value::Integer(a), Value::Integer(b)], nodes].concat())
+            Value::Array([vec![Value::Integer(a), Value::Integer(b)], nodes].concat())
         };
         map.apply(
-            &Value::List(vec![
+            &Value::Array(vec![
                 range(0, 99, vec![entry("", 7000), entry("10.0.0.2", 7001)]),
                 range(100, 16383, vec![entry("10.0.0.3", 7002)]),
                 range(5, 99_999, vec![entry("10.0.0.9", 7009)]),

@@ -1,100 +1,34 @@
-//! A RESP client that returns replies unchanged.
+//! The client of the tools, for tests: a failure of the connection is a panic, and an error reply is a value.
 
-use std::fmt;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, ErrorKind, Read};
 use std::time::Duration;
 
+use client::{Admin, Limits, Login};
+pub use client::{Value, encode_command as encode};
+
+/// Tests ask for huge replies on purpose.
+const NO_LIMITS: Limits =
+    Limits { line: u64::MAX, string: usize::MAX, elements: usize::MAX, depth: u32::MAX };
 /// Timeout of a reply, after which the test fails.
 const REPLY_LIMIT: Duration = Duration::from_secs(30);
 
-/// A reply.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Value {
-    /// `+`
-    Simple(String),
-    /// `-`
-    Error(String),
-    /// `:`
-    Integer(i64),
-    /// `$`, `=`
-    Bulk(Vec<u8>),
-    /// `$-1`, `*-1`, `_`
-    Null,
-    /// `*`
-    Array(Vec<Value>),
-    /// `~`, `>` and `%`, with the type character. A map has alternating keys and values.
-    Typed(char, Vec<Value>),
-    /// `,`, `#` and `(`, with the type character and the value as text.
-    Scalar(char, String),
-}
-
-impl Value {
-    /// `+OK`.
-    pub fn ok() -> Value {
-        Value::Simple("OK".into())
-    }
-
-    /// The elements of an array. Other values have none.
-    pub fn items(&self) -> &[Value] {
-        if let Value::Array(items) = self { items } else { &[] }
-    }
-
-    /// The text of a bulk string, simple string or error.
-    pub fn text(&self) -> String {
-        match self {
-            Value::Simple(text) | Value::Error(text) => text.clone(),
-            Value::Bulk(bytes) => String::from_utf8_lossy(bytes).into_owned(),
-            other => format!("{other:?}"),
-        }
-    }
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Value::Simple(text) => write!(f, "+{text}"),
-            Value::Error(text) => write!(f, "-{text}"),
-            Value::Integer(number) => write!(f, ":{number}"),
-            Value::Bulk(bytes) => write!(f, "\"{}\"", bytes.escape_ascii()),
-            Value::Null => write!(f, "null"),
-            Value::Scalar(kind, text) => write!(f, "{kind}{text}"),
-            Value::Array(items) => list(f, '*', items),
-            Value::Typed(kind, items) => list(f, *kind, items),
-        }
-    }
-}
-
-fn list(f: &mut fmt::Formatter<'_>, kind: char, items: &[Value]) -> fmt::Result {
-    write!(f, "{kind}[")?;
-    for (i, item) in items.iter().enumerate() {
-        write!(f, "{}{item}", if i == 0 { "" } else { ", " })?;
-    }
-    write!(f, "]")
-}
-
 /// A connection.
-pub struct Client {
-    stream: BufReader<TcpStream>,
-}
+pub struct Client(Admin);
 
 impl Client {
     /// Connects to a local port.
     pub fn connect(port: u16) -> Client {
-        let stream = TcpStream::connect(("127.0.0.1", port)).expect("the server listens");
-        stream.set_read_timeout(Some(REPLY_LIMIT)).expect("a valid time");
-        stream.set_nodelay(true).expect("a TCP socket");
-        Client { stream: BufReader::new(stream) }
+        Client(connect(port).expect("the server listens"))
     }
 
     /// Sends bytes unchanged.
     pub fn send(&mut self, bytes: &[u8]) {
-        self.stream.get_mut().write_all(bytes).expect("the server reads");
+        self.0.send(bytes).expect("the server reads");
     }
 
     /// Sends bytes unchanged. `None` if the connection is closed.
     pub fn try_send(&mut self, bytes: &[u8]) -> Option<()> {
-        self.stream.get_mut().write_all(bytes).ok()
+        self.0.send(bytes).ok()
     }
 
     /// Sends a command and reads its reply.
@@ -110,44 +44,17 @@ impl Client {
 
     /// Reads one reply. `None` if the server has closed the connection.
     pub fn read(&mut self) -> Option<Value> {
-        let line = self.read_line()?;
-        let (kind, rest) = (line.chars().next()?, &line[1..]);
-        let number = || rest.parse::<i64>().unwrap_or_else(|_| panic!("a length in {line:?}"));
-        Some(match kind {
-            '+' => Value::Simple(rest.to_owned()),
-            '-' => Value::Error(rest.to_owned()),
-            ':' => Value::Integer(number()),
-            '_' => Value::Null,
-            '$' | '=' if number() < 0 => Value::Null,
-            '$' | '=' => Value::Bulk(self.read_bytes(number() as usize)),
-            '*' if number() < 0 => Value::Null,
-            '*' => Value::Array(self.read_many(number())),
-            '%' => Value::Typed('%', self.read_many(2 * number())),
-            '~' | '>' => Value::Typed(kind, self.read_many(number())),
-            ',' | '#' | '(' => Value::Scalar(kind, rest.to_owned()),
-            _ => panic!("no reply begins like {line:?}"),
-        })
-    }
-
-    fn read_many(&mut self, count: i64) -> Vec<Value> {
-        (0..count).map(|_| self.read().expect("a whole reply")).collect()
-    }
-
-    fn read_line(&mut self) -> Option<String> {
         let mut line = Vec::new();
-        match self.stream.read_until(b'\n', &mut line) {
-            Ok(0) => None,
-            Ok(_) => Some(String::from_utf8_lossy(&line).trim_end().to_owned()),
-            Err(e) if e.kind() == std::io::ErrorKind::ConnectionReset => None,
-            Err(e) => panic!("no reply: {e}"),
+        if let Err(e) = self.input().read_until(b'\n', &mut line) {
+            assert!(e.kind() == ErrorKind::ConnectionReset, "no reply: {e}");
         }
+        let reply = line.ends_with(b"\n").then(|| Value::read(&mut line.chain(self.input()), NO_LIMITS))?;
+        Some(reply.unwrap_or_else(|e| panic!("the reply that begins with {}: {e}", line.escape_ascii())))
     }
 
-    fn read_bytes(&mut self, len: usize) -> Vec<u8> {
-        let mut bytes = vec![0; len + 2];
-        self.stream.read_exact(&mut bytes).expect("a whole bulk string");
-        bytes.truncate(len);
-        bytes
+    /// The received bytes, for what is not a reply.
+    pub fn input(&mut self) -> &mut impl BufRead {
+        self.0.input()
     }
 
     /// Sends the commands in pipelines, like [`Client::line`]. Panics if one of them fails.
@@ -164,14 +71,11 @@ impl Client {
     }
 }
 
-/// Encodes a command in RESP.
-pub fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
-    let mut out = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        let word = word.as_ref();
-        out.extend_from_slice(format!("${}\r\n", word.len()).as_bytes());
-        out.extend_from_slice(word);
-        out.extend_from_slice(b"\r\n");
-    }
-    out
+fn connect(port: u16) -> Result<Admin, String> {
+    Admin::connect(([127, 0, 0, 1], port).into(), &Login::default(), REPLY_LIMIT)
+}
+
+/// Whether a server on `port` replies to PING.
+pub fn answers(port: u16) -> bool {
+    connect(port).and_then(|mut admin| admin.call(&["PING"])).is_ok_and(|reply| reply.text() == "PONG")
 }

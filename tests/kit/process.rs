@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use crate::answers;
 use crate::skip::{say_not_run, skip};
 
 /// Timeout for starting a server and for waiting for a condition.
@@ -215,13 +215,6 @@ pub fn has_redis_8_8() -> bool {
 /// A program that comes with the server in `variable`, such as `valkey-cli`.
 pub fn peer_tool(variable: &str, name: &str) -> String {
     peer_binary(variable).with_file_name(name).display().to_string()
-}
-
-/// Whether a server on `port` replies to PING.
-pub fn answers(port: u16) -> bool {
-    let Ok(mut stream) = TcpStream::connect(("127.0.0.1", port)) else { return false };
-    let mut reply = [0; 5];
-    stream.write_all(b"PING\r\n").and_then(|()| stream.read_exact(&mut reply)).is_ok() && &reply == b"+PONG"
 }
 
 impl Process {

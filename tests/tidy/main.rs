@@ -69,7 +69,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench-client", &["base", "resp", "version", "private", "client"]),
-    ("tuning", &["base", "version"]),
+    ("tuning", &["base", "version", "client"]),
 ];
 const OWN: &[&str] = &[
     "base",

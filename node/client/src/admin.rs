@@ -4,17 +4,14 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::time::Duration;
 
-use resp::{NotResp, ReplyHeader, parse_header};
 use rustls::StreamOwned;
 
 use crate::encode_command;
 use crate::tls::Tls;
+use crate::value::{Limits, Value};
 
-/// Maximum string length and number of elements in a reply.
-const BULK_MAX: usize = 512 * 1024 * 1024;
-const ELEMENTS_MAX: usize = 1 << 20;
-/// Maximum nesting depth of a reply.
-const DEPTH_MAX: u32 = 16;
+/// A faulty server must not use up the memory or the stack of a tool.
+const LIMITS: Limits = Limits { line: 1 << 20, string: 512 << 20, elements: 1 << 20, depth: 16 };
 
 /// How a connection authenticates.
 #[derive(Debug, Clone, Default)]
@@ -52,48 +49,12 @@ impl Login {
     }
 }
 
-/// A reply.
-#[derive(Debug, Clone, PartialEq)]
-pub enum Value {
-    /// A null.
-    Nil,
-    /// An integer.
-    Integer(i64),
-    /// A simple or bulk string.
-    Text(Vec<u8>),
-    /// An error's text.
-    Error(String),
-    /// An array.
-    List(Vec<Value>),
-}
-
-impl Value {
-    /// The content of a string; empty for other types.
-    pub fn text(&self) -> String {
-        if let Value::Text(bytes) = self {
-            String::from_utf8_lossy(bytes).into_owned()
-        } else {
-            String::new()
-        }
-    }
-
-    /// The elements of an array; empty for other types.
-    pub fn list(&self) -> &[Value] {
-        if let Value::List(values) = self { values } else { &[] }
-    }
-
-    /// The value of an integer; 0 for other types.
-    pub fn integer(&self) -> i64 {
-        if let Value::Integer(value) = self { *value } else { 0 }
-    }
-}
-
 /// A socket, or a TLS session on top of one.
-trait Stream: Read + Write + Send {}
+trait Stream: Read + Write + Send + Sync {}
 
-impl<T: Read + Write + Send> Stream for T {}
+impl<T: Read + Write + Send + Sync> Stream for T {}
 
-/// A connection that uses RESP2.
+/// A connection. It begins in RESP2.
 pub struct Admin {
     stream: BufReader<Box<dyn Stream>>,
     address: SocketAddr,
@@ -187,7 +148,7 @@ impl Admin {
 
     /// Receives a reply.
     pub fn receive(&mut self) -> Result<Value, String> {
-        self.value(0).map_err(|e| match e.kind() {
+        Value::read(&mut self.stream, LIMITS).map_err(|e| match e.kind() {
             std::io::ErrorKind::WouldBlock => format!("{}: timed out waiting for a reply", self.address),
             // TLS errors have their own message.
             std::io::ErrorKind::InvalidData if e.get_ref().is_none() => {
@@ -195,34 +156,5 @@ impl Admin {
             }
             _ => format!("{}: {e}", self.address),
         })
-    }
-
-    fn value(&mut self, depth: u32) -> std::io::Result<Value> {
-        let mut line = Vec::new();
-        (&mut self.stream).take(1 << 20).read_until(b'\n', &mut line)?;
-        if line.is_empty() {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        Ok(match parse_header(&line)?.ok_or(NotResp)?.0 {
-            ReplyHeader::Simple(text) => Value::Text(text.to_vec()),
-            ReplyHeader::Error(text) => Value::Error(String::from_utf8_lossy(text).into_owned()),
-            ReplyHeader::Integer(value) => Value::Integer(value),
-            ReplyHeader::Resp2Null => Value::Nil,
-            ReplyHeader::Bulk(len) if len <= BULK_MAX => self.bulk(len)?,
-            ReplyHeader::Array(len) if len <= ELEMENTS_MAX && depth < DEPTH_MAX => {
-                Value::List((0..len).map(|_| self.value(depth + 1)).collect::<Result<_, _>>()?)
-            }
-            _ => return Err(NotResp.into()),
-        })
-    }
-
-    fn bulk(&mut self, len: usize) -> std::io::Result<Value> {
-        let mut bytes = Vec::new();
-        (&mut self.stream).take(len as u64 + 2).read_to_end(&mut bytes)?;
-        if bytes.len() != len + 2 {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        bytes.truncate(len);
-        Ok(Value::Text(bytes))
     }
 }

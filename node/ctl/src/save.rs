@@ -12,7 +12,7 @@ pub fn masters(session: &mut Session) -> Result<()> {
         let Some(node) = nodes.find(|node| node.has_slots() && node.info.number("aof_enabled") == 0) else {
             continue;
         };
-        match session.call(&node.line.address, &["CONFIG", "GET", "save"])?.list() {
+        match session.call(&node.line.address, &["CONFIG", "GET", "save"])?.items() {
             [_, points] if !points.text().is_empty() => saving.push((node, false)),
             _ => say!("{} has neither an AOF nor save points, so a restart loses its keys.", process.name),
         }

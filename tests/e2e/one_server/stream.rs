@@ -1,41 +1,32 @@
 //! The commands that the ingress sends to its replicas.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::io::{BufRead, Read};
 
 use super::*;
 
 /// A reader of the stream of SYNC.
-pub(super) struct Stream(BufReader<TcpStream>);
+pub(super) struct Stream(Client);
 
 impl Stream {
     pub(super) fn open(server: &Server) -> Stream {
         expect(&mut server.client(), "CONFIG SET repl-ping-replica-period 3600", "+OK");
-        let mut stream = Stream(BufReader::new(TcpStream::connect(("127.0.0.1", server.ingress)).unwrap()));
-        stream.0.get_ref().set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        stream.0.get_ref().write_all(b"SYNC\r\n").unwrap();
-        let len = stream.header();
-        stream.0.read_exact(&mut vec![0; len]).unwrap();
-        stream
+        let mut link = Client::connect(server.ingress);
+        link.send(b"SYNC\r\n");
+        let header = link.input().lines().map(Result::unwrap).find(|line| !line.is_empty());
+        let len = header.expect("a snapshot")[1..].parse().unwrap();
+        link.input().read_exact(&mut vec![0; len]).unwrap();
+        Stream(link)
     }
 
-    fn header(&mut self) -> usize {
-        let line = self.0.by_ref().lines().map(Result::unwrap).find(|line| !line.is_empty());
-        line.expect("the stream goes on")[1..].parse().unwrap()
-    }
-
-    fn word(&mut self) -> String {
-        let mut word = vec![0; self.header() + 2];
-        self.0.read_exact(&mut word).unwrap();
-        String::from_utf8_lossy(&word).trim_end().to_lowercase()
+    fn command(&mut self) -> String {
+        let command = self.0.read().expect("the stream goes on");
+        Vec::from_iter(command.items().iter().map(|word| word.text().to_lowercase())).join(" ")
     }
 
     /// The commands so far, separated by `;`.
     fn take(&mut self, client: &mut Client) -> String {
         expect(client, "PUBLISH end end", ":");
-        let next = || Some(Vec::from_iter((0..self.header()).map(|_| self.word())).join(" "));
-        let commands = std::iter::from_fn(next).filter(|command| command != "ping");
+        let commands = std::iter::repeat_with(|| self.command()).filter(|command| command != "ping");
         Vec::from_iter(commands.take_while(|command| command != "publish end end")).join(";")
     }
 }

@@ -1,8 +1,8 @@
-//! Loads data into a server, with a minimal client.
+//! Loads data into a server.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
 use std::time::Duration;
+
+use client::{Admin, Login, Value, encode_command};
 
 use crate::size::constants::{DataSet, Kind};
 
@@ -12,79 +12,23 @@ const BATCH_BYTES: usize = 256 << 10;
 /// Maximum number of elements added by one request.
 const ELEMENTS_MAX: u64 = 200;
 
-/// A connection to the server.
-pub struct Connection {
-    stream: BufReader<TcpStream>,
-}
-
-impl Connection {
-    /// Connects to `port` on this machine.
-    ///
-    /// # Errors
-    /// A message for the user.
-    pub fn open(port: u16) -> Result<Connection, String> {
-        let stream = TcpStream::connect(("127.0.0.1", port)).map_err(|e| format!("port {port}: {e}"))?;
-        stream.set_read_timeout(Some(REPLY_LIMIT)).map_err(|e| e.to_string())?;
-        Ok(Connection { stream: BufReader::new(stream) })
-    }
-
-    /// Returns an error until all slots are served.
-    pub fn wait_for_cluster(&mut self) -> Result<(), String> {
-        self.send(&request(&["CLUSTER", "INFO"]))?;
-        let text = self.reply()?;
-        if text.contains("cluster_state:ok") { Ok(()) } else { Err("the cluster is not up".to_owned()) }
-    }
-
-    /// Reads a numeric configuration directive.
-    ///
-    /// # Errors
-    /// The directive does not exist or is not a number.
-    pub fn config(&mut self, name: &str) -> Result<u64, String> {
-        self.send(&request(&["CONFIG", "GET", name]))?;
-        let header = self.reply()?;
-        if header != "*2" {
-            return Err(format!("the server does not report {name}"));
-        }
-        self.reply()?;
-        self.reply()?.parse().map_err(|_| format!("{name} is not a number"))
-    }
-
-    fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
-        self.stream.get_mut().write_all(bytes).map_err(|e| e.to_string())
-    }
-
-    /// Reads the next reply as text. For an array, only its header.
-    fn reply(&mut self) -> Result<String, String> {
-        let mut line = String::new();
-        self.stream.read_line(&mut line).map_err(|e| e.to_string())?;
-        let line = line.trim_end();
-        match line.as_bytes().first() {
-            Some(b'$') => {
-                let length: usize =
-                    line[1..].parse().map_err(|_| format!("invalid length in reply: {line}"))?;
-                let mut bytes = vec![0; length + 2];
-                self.stream.read_exact(&mut bytes).map_err(|e| e.to_string())?;
-                bytes.truncate(length);
-                Ok(String::from_utf8_lossy(&bytes).into_owned())
-            }
-            Some(b'-') | None => Err(format!("the server replied {line:?}")),
-            _ => Ok(line.to_owned()),
-        }
-    }
+/// Connects to `port` on this machine.
+pub fn connect(port: u16) -> Result<Admin, String> {
+    Admin::connect(([127, 0, 0, 1], port).into(), &Login::default(), REPLY_LIMIT)
 }
 
 /// Loads a data set.
 ///
 /// # Errors
 /// The error reply of the server.
-pub fn fill(connection: &mut Connection, set: &DataSet) -> Result<(), String> {
+pub fn fill(connection: &mut Admin, set: &DataSet) -> Result<(), String> {
     let mut batch = Vec::new();
     let mut pending = 0;
     for key in 0..set.keys {
         let mut first = 0;
         while first < set.elements {
             let last = set.elements.min(first + ELEMENTS_MAX);
-            batch.extend(request(&add(set, key, first..last)));
+            batch.extend(encode_command(&add(set, key, first..last)));
             pending += 1;
             first = last;
         }
@@ -92,7 +36,9 @@ pub fn fill(connection: &mut Connection, set: &DataSet) -> Result<(), String> {
             connection.send(&batch)?;
             batch.clear();
             for _ in 0..std::mem::take(&mut pending) {
-                connection.reply()?;
+                if let Value::Error(text) = connection.receive()? {
+                    return Err(format!("the server replied {text:?}"));
+                }
             }
         }
     }
@@ -137,16 +83,6 @@ fn text(number: u64, length: u64) -> Vec<u8> {
     text
 }
 
-fn request(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
-    let mut bytes = format!("*{}\r\n", words.len()).into_bytes();
-    for word in words {
-        bytes.extend_from_slice(format!("${}\r\n", word.as_ref().len()).as_bytes());
-        bytes.extend_from_slice(word.as_ref());
-        bytes.extend_from_slice(b"\r\n");
-    }
-    bytes
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -158,6 +94,5 @@ mod tests {
         let set = DataSet { kind: Kind::Hash, key: 4, elements: 2, element: 8, keys: 1, resident: 0 };
         let words = add(&set, 0, 0..2);
         assert_eq!(words, [&b"HSET"[..], b"k0..", b"k0..", b"k0..", b"k1..", b"k1.."]);
-        assert_eq!(request(&[b"PING"]), b"*1\r\n$4\r\nPING\r\n");
     }
 }

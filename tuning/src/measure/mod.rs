@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use crate::console;
 use crate::size::constants::{Constants, DataSet, Kind, Measured, Process};
-use load::Connection;
 use server::Server;
 
 /// Length of keys in the measurements, in bytes.
@@ -93,7 +92,7 @@ fn wanted(compact: &BTreeMap<Kind, (u64, u64)>) -> Vec<(Kind, u64, u64)> {
 fn measure(binary: &Path, port: u16, set: &DataSet) -> Result<u64, String> {
     let server = Server::start(binary, port, 1)?;
     let before = stable_memory(&server)?;
-    let mut connection = Connection::open(port)?;
+    let mut connection = load::connect(port)?;
     load::fill(&mut connection, set)?;
     Ok(stable_memory(&server)? - before)
 }
@@ -119,7 +118,7 @@ fn process(binary: &Path, port: u16) -> Result<Process, String> {
     let one = Server::start(binary, port, 1)?;
     stable_memory(&one)?;
     let base_bytes = one.memory("VmRSS")?;
-    let clients = (0..CLIENTS).map(|_| Connection::open(port)).collect::<Result<Vec<_>, _>>()?;
+    let clients = (0..CLIENTS).map(|_| load::connect(port)).collect::<Result<Vec<_>, _>>()?;
     stable_memory(&one)?;
     let client_bytes = one.memory("VmRSS")?.saturating_sub(base_bytes) / clients.len() as u64;
     drop((clients, one));
@@ -133,10 +132,15 @@ fn process(binary: &Path, port: u16) -> Result<Process, String> {
 
 /// The configured limits of the compact encodings, by type.
 fn limits(server: &Server) -> Result<BTreeMap<Kind, (u64, u64)>, String> {
-    let mut connection = Connection::open(server.port)?;
+    let mut connection = load::connect(server.port)?;
     let mut limits = BTreeMap::new();
     for (kind, name) in [(Kind::Hash, "hash"), (Kind::Set, "set"), (Kind::Zset, "zset")] {
-        let mut get = |what: &str| connection.config(&format!("{name}-max-listpack-{what}"));
+        let mut get = |what: &str| {
+            let name = format!("{name}-max-listpack-{what}");
+            let reply = connection.call(&["CONFIG", "GET", &name])?;
+            let number = reply.items().get(1).and_then(|value| value.text().parse().ok());
+            number.ok_or(format!("the server does not report {name}"))
+        };
         limits.insert(kind, (get("entries")?, get("value")?));
     }
     Ok(limits)

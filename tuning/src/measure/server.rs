@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::load::Connection;
+use super::load::connect;
 
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// Offset of a bus port from the client port.
@@ -60,7 +60,8 @@ impl Server {
                 let log = fs::read_to_string(self.folder.join("log")).unwrap_or_default();
                 return Err(format!("the server exited during startup ({status}): {}", log.trim()));
             }
-            if Connection::open(self.port).and_then(|mut connection| connection.wait_for_cluster()).is_ok() {
+            let info = connect(self.port).and_then(|mut connection| connection.call(&["CLUSTER", "INFO"]));
+            if info.is_ok_and(|info| info.text().contains("cluster_state:ok")) {
                 return Ok(());
             }
             thread::sleep(RETRY);

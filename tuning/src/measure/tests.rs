@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::load::{self, Connection};
+use super::load;
 use super::server::Server;
 use super::stable_memory;
 use crate::size::constants::{Constants, DataSet, Kind};
@@ -41,7 +41,7 @@ fn holds(place: u16, sets: &[DataSet]) {
     let port = 10_000 + (std::process::id() % 180) as u16 * 10 + place;
     let server = Server::start(&binary(), port, 1).expect("the server starts");
     let before = stable_memory(&server).expect("it runs");
-    let mut connection = Connection::open(port).expect("it listens");
+    let mut connection = load::connect(port).expect("it listens");
     sets.iter().for_each(|set| load::fill(&mut connection, set).expect("it takes them"));
     let taken = (stable_memory(&server).expect("it runs") - before) as f64;
     let foretold: f64 = sets.iter().map(foretold).sum();

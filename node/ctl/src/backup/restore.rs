@@ -126,8 +126,8 @@ fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeS
             }
             let name = library_name(code);
             let present = admin.ask(&[b"FUNCTION", b"LIST", b"LIBRARYNAME", name, b"WITHCODE"])?;
-            let mut fields = present.list().iter().flat_map(Value::list);
-            if !fields.any(|field| merge || matches!(field, Value::Text(text) if text == code)) {
+            let mut fields = present.items().iter().flat_map(Value::items);
+            if !fields.any(|field| merge || matches!(field, Value::Bulk(text) if text == code)) {
                 gaps.insert(format!(
                     "  the library {}: other code has its name or that of a function",
                     name.escape_ascii()

@@ -107,7 +107,7 @@ impl Change<'_> {
         }
         let configured = |node: &Node| {
             let reply = session.call(&node.line.address, &["CONFIG", "GET", "cluster-replicas"]).ok()?;
-            reply.list().get(1)?.text().parse::<usize>().ok()
+            reply.items().get(1)?.text().parse::<usize>().ok()
         };
         let of = |owner: &Node| {
             survey.nodes.iter().filter(|it| it.line.master.as_ref() == Some(&owner.line.id)).count()

@@ -30,7 +30,7 @@ pub fn restart(session: &mut Session, options: &Restart) -> Result<()> {
         for process in survey.processes() {
             let reply = session.call(address(&process), &["SCRIPT", "EXISTS", &hash])?;
             marked
-                .extend(reply.list().first().is_some_and(|exists| exists.integer() == 1).then_some(process));
+                .extend(reply.items().first().is_some_and(|exists| exists.integer() == 1).then_some(process));
         }
         Ok(marked)
     };

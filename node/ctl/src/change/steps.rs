@@ -182,12 +182,12 @@ fn move_some(session: &Session, survey: &Survey, slots: &SlotSet, target: &Node)
 fn exports(session: &Session, node: &Node) -> Result<Vec<(String, String)>> {
     let jobs = session.call(&node.line.address, &["CLUSTER", "GETSLOTMIGRATIONS"])?;
     let field = |job: &Value, name: &str| {
-        job.list()
+        job.items()
             .chunks_exact(2)
             .find(|pair| pair[0].text() == name)
             .map(|pair| pair[1].text())
             .unwrap_or_default()
     };
-    let exports = jobs.list().iter().filter(|job| field(job, "operation") == "EXPORT");
+    let exports = jobs.items().iter().filter(|job| field(job, "operation") == "EXPORT");
     Ok(exports.map(|job| (field(job, "state"), field(job, "message"))).collect())
 }

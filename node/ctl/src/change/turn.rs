@@ -29,7 +29,7 @@ impl Turn {
             })?;
             subscribers.push(admin);
             let reply = session.call(address, &["PUBSUB", "NUMSUB", CHANNEL])?;
-            if reply.list().get(1).is_some_and(|count| count.integer() > 1) {
+            if reply.items().get(1).is_some_and(|count| count.integer() > 1) {
                 return Err(format!(
                     "Another ringmaster-ctl is changing this cluster. Nothing was changed. If its machine has died, \
                      CLIENT LIST TYPE pubsub on {address} shows its connection, and CLIENT KILL ends it."
