@@ -12,6 +12,7 @@ mod options;
 mod output;
 mod servers;
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
@@ -23,6 +24,7 @@ use crate::machine::{Machine, rfc3339};
 use crate::output::files;
 use crate::process::{Ending, INTERRUPTED, watch_interrupts};
 use crate::report::{Generator, Percentiles, RunReport};
+use crate::stats::median;
 use cpus::{Cpus, Step};
 use loads::Load;
 pub use options::Options;
@@ -72,7 +74,7 @@ enum Limit {
     ServerIdle,
 }
 
-/// One run.
+/// One run, or the medians of its rounds.
 #[derive(Debug, Serialize)]
 struct Row {
     /// The name of the workload, unless the load is that of `--command`.
@@ -89,11 +91,14 @@ struct Row {
     /// The share of their CPUs that the servers used.
     server_busy: f64,
     server_us_per_request: f64,
+    /// With `--replicas`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replica_us_per_request: Option<f64>,
     /// The share of the requests of the ingress that took the coordinator lock.
     #[serde(skip_serializing_if = "Option::is_none")]
     locked_share: Option<f64>,
     generator: Generator,
-    limits: Vec<Limit>,
+    limits: BTreeSet<Limit>,
 }
 
 /// Measures and reports. After an error or an interrupt, the rows until then are reported.
@@ -113,11 +118,15 @@ pub fn run(options: &Options) -> Result<Ending, String> {
         table.notes.push(format!("A CPU quota limits the run to {} CPUs.", table.machine.cpus));
     }
     let start_peer = if options.workload.is_empty() { Servers::peers } else { Servers::standalone };
-    let ended = steps.iter().try_for_each(|step| {
-        table.measure(options, step, &loads, Servers::ringmaster(&server, options, step)?)?;
-        peer.iter()
-            .try_for_each(|peer| table.measure(options, step, &loads, start_peer(peer, options, step)?))
-    });
+    let ended =
+        steps.iter().flat_map(|step| std::iter::repeat_n(step, options.repeat)).try_for_each(|step| {
+            table.measure(options, step, &loads, Servers::ringmaster(&server, options, step)?)?;
+            peer.iter()
+                .try_for_each(|peer| table.measure(options, step, &loads, start_peer(peer, options, step)?))
+        });
+    if options.repeat > 1 {
+        table.rows = medians(table.rows);
+    }
     table.interrupted = INTERRUPTED.load(Ordering::Relaxed);
     match ended {
         Err(why) if !table.interrupted && table.rows.is_empty() => return Err(why),
@@ -142,7 +151,15 @@ impl Table {
     fn new(options: &Options, steps: &[Step], loads: &[Load]) -> Table {
         let names: Vec<&str> =
             loads.iter().map(|load| &load.name.as_ref().unwrap_or(&load.about)[..]).collect();
-        let mut notes = vec!["Latency was measured in a closed loop at full load.".to_string()];
+        let mut notes = vec![match options.rate {
+            None => "Latency was measured in a closed loop at full load.".to_string(),
+            Some(rate) => {
+                format!("Latency was measured from the intended time, at {rate} requests per second.")
+            }
+        }];
+        if options.repeat > 1 {
+            notes.push("The figures are the medians of the rounds, but max is the highest.".into());
+        }
         if options.via.is_none() {
             notes.push("The generator ran on the same machine, so no network card was involved.".into());
         }
@@ -205,8 +222,12 @@ impl Row {
         load: &Load,
         pipeline: usize,
     ) -> Result<Row, String> {
+        let of_replica =
+            |servers: &mut Servers| options.replicas.map(|_| servers.replica_cpu_seconds()).transpose();
+        let replica_before = of_replica(servers)?;
         let (locked_before, cpu_before) = (servers.locked_requests(to)?, servers.cpu_seconds()?);
         let (server, run) = generator::measure(options, step, servers, to, load, pipeline)?;
+        let replica_seconds = of_replica(servers)?.zip(replica_before).map(|(after, before)| after - before);
         let cpu_seconds = servers.cpu_seconds()? - cpu_before;
         let answered = run.counts.answered.max(1);
         // The server does not count requests that use neither a key nor the lock, such as PUBLISH.
@@ -225,21 +246,51 @@ impl Row {
             misses: run.counts.misses,
             server_busy,
             server_us_per_request: cpu_seconds * 1e6 / answered as f64,
+            replica_us_per_request: replica_seconds.map(|seconds| seconds * 1e6 / answered as f64),
             locked_share: locked_before.zip(servers.locked_requests(to)?).map(share),
-            limits: limits(step, &run, server_busy),
+            limits: limits(options, step, &run, server_busy),
             latency: run.latency,
             generator: run.generator,
         })
     }
 }
 
-fn limits(step: &Step, run: &RunReport, server_busy: f64) -> Vec<Limit> {
+/// Makes one row of the rounds of each measurement. What the table does not show is that of the first round.
+fn medians(mut rows: Vec<Row>) -> Vec<Row> {
+    let figures: [fn(&mut Row) -> Option<&mut f64>; 8] = [
+        |row| Some(&mut row.throughput),
+        |row| Some(&mut row.latency.p50),
+        |row| Some(&mut row.latency.p99),
+        |row| Some(&mut row.server_busy),
+        |row| Some(&mut row.server_us_per_request),
+        |row| Some(&mut row.generator.busiest),
+        |row| row.replica_us_per_request.as_mut(),
+        |row| row.locked_share.as_mut(),
+    ];
+    let measurement = |row: &Row| (row.workload.clone(), row.cores, row.way, row.pipeline);
+    let mut merged = Vec::new();
+    while let Some(first) = rows.first().map(measurement) {
+        let mut rounds: Vec<Row> = rows.extract_if(.., |row| measurement(row) == first).collect();
+        for figure in figures {
+            let values = rounds.iter_mut().filter_map(|row| figure(row).copied()).collect();
+            if let Some(value) = figure(&mut rounds[0]) {
+                *value = median(values);
+            }
+        }
+        rounds[0].latency.max = rounds.iter().map(|row| row.latency.max).fold(0.0, f64::max);
+        rounds[0].limits = rounds.iter().flat_map(|row| row.limits.clone()).collect();
+        merged.push(rounds.swap_remove(0));
+    }
+    merged
+}
+
+fn limits(options: &Options, step: &Step, run: &RunReport, server_busy: f64) -> BTreeSet<Limit> {
     let all = [
         (Limit::CpusShared, step.shares_cpus),
         (Limit::Hyperthreads, step.has_hyperthreads),
         (Limit::GeneratorSaturated, run.generator.is_saturated()),
         (Limit::GeneratorWaited, run.generator.lacks_cpu(1.0) && !step.shares_cpus),
-        (Limit::ServerIdle, server_busy < SERVER_BUSY_MIN && !step.shares_cpus),
+        (Limit::ServerIdle, server_busy < SERVER_BUSY_MIN && !step.shares_cpus && options.rate.is_none()),
     ];
     all.into_iter().filter_map(|(limit, applies)| applies.then_some(limit)).collect()
 }

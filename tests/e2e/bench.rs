@@ -175,10 +175,10 @@ fn the_page_shows_what_the_report_says() {
     show(&page, &server);
 }
 
-/// `scale` runs once to its end, and once with the generator behind a shell until it is interrupted.
+/// `scale` runs to its end, then in rounds with a replica, and then with the generator behind a shell until it is interrupted.
 #[test]
 fn scale_measures_and_ends_what_it_started() {
-    let (port, program) = (free_ports(2), binary("ringmaster-bench"));
+    let (port, program) = (free_ports(4), binary("ringmaster-bench"));
     let folder = std::env::temp_dir().join(format!("ringmaster-test-{}-{port}", std::process::id()));
     let start = |more: &[&str]| {
         fs::create_dir_all(&folder).expect("a temporary folder");
@@ -209,6 +209,13 @@ fn scale_measures_and_ends_what_it_started() {
         assert_eq!(row["server"].to_string().contains("valkey"), way == "peer", "{row}");
         assert!(number(row, "/latency/p50") > 0.0 && number(row, "/server_us_per_request") > 0.0, "{row}");
     }
+
+    let rounds = ["-t", "writes", "-P", "1", "--repeat", "2", "--replicas", "1", "--acl", "~key:* +@all"];
+    let rows = finish(start(&rounds), 0)["rows"].as_array().expect("rows").clone();
+    assert!(
+        rows.len() == 2 && rows.iter().all(|row| number(row, "/replica_us_per_request") > 0.0),
+        "{rows:?}"
+    );
 
     let cpu = table["steps"][0]["generator_cpus"][0].to_string();
     let via = ["--via", "/bin/sh -c", "--bind", "127.0.0.1", "--generator-cpus", &cpu];

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
+use super::servers::ACL_USER;
 use super::{Load, Options, Servers, Step, Way, pause};
 use crate::process::Child;
 use crate::report::{Report, RunReport};
@@ -25,14 +26,9 @@ pub fn measure(
     load: &Load,
     pipeline: usize,
 ) -> Result<(String, RunReport), String> {
-    let mut report = run(
-        options,
-        step,
-        servers,
-        to,
-        load,
-        &format!("-P {pipeline} -D {}", options.duration.as_secs_f64()),
-    )?;
+    let rate = options.rate.map_or(String::new(), |rate| format!(" --rate {rate}"));
+    let more = format!("-P {pipeline} -D {}{rate}", options.duration.as_secs_f64());
+    let mut report = run(options, step, servers, to, load, &more)?;
     let run = report.runs.pop().filter(|run| !run.interrupted).ok_or("the generator was interrupted")?;
     Ok((report.server, run))
 }
@@ -48,7 +44,8 @@ fn run(
     let bind = options.bind;
     let cpus: Vec<String> = step.generator_cpus.0.iter().map(usize::to_string).collect();
     let cluster = if matches!(way, Way::Ingress | Way::Standalone) { "no" } else { "yes" };
-    let line = format!(
+    let port = servers.tls_port.unwrap_or(port);
+    let mut line = format!(
         "-q --json - --end-with-stdin --fail-if errors>0 -h {bind} -p {port} -a {} --cluster {cluster} \
          --threads {} --cpus {} -c {} {more}",
         servers.password,
@@ -56,6 +53,8 @@ fn run(
         cpus.join(","),
         step.connections,
     );
+    line.extend(servers.tls_port.map(|_| " --tls --insecure"));
+    line.extend(options.acl.as_ref().map(|_| format!(" --user {ACL_USER}")));
     let mut command = command(options, line.split(' ').chain(load.arguments.iter().map(String::as_str)))?;
     let json = servers.folder.join("generator.json");
     let failed = |e: std::io::Error| format!("{}: {e}", json.display());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::cpus::CpuList;
-use crate::parse::{duration, within};
+use crate::parse::{duration, rate, within};
 
 /// The servers, CPUs and load of `scale`.
 #[derive(Debug, clap::Args)]
@@ -32,6 +32,21 @@ pub struct Options {
     /// Give each server an AOF and a replica, and set ingress-parallel-scripts to tagged.
     #[arg(long, requires = "workload", help_heading = "Servers")]
     pub production: bool,
+    /// Give each server this many replicas, and report their CPU time too.
+    #[arg(long, requires = "workload", value_parser = within::<1, 8>, help_heading = "Servers")]
+    pub replicas: Option<usize>,
+    /// Send the load over TLS. The PEM file has a certificate for the servers and its private key.
+    #[arg(long, value_name = "FILE", requires = "workload", help_heading = "Servers")]
+    pub tls: Option<PathBuf>,
+    /// Send the load as a user with these ACL rules, e.g. '~key:* +@all -@admin'.
+    #[arg(long, value_name = "RULES", allow_hyphen_values = true, help_heading = "Servers")]
+    pub acl: Option<String>,
+    /// More arguments for all servers, separated by spaces, e.g. '--appendonly yes'.
+    #[arg(long, allow_hyphen_values = true, help_heading = "Servers")]
+    pub directives: Option<String>,
+    /// Like --directives, but not for the peer, e.g. '--multiplexing-api epoll'.
+    #[arg(long, allow_hyphen_values = true, help_heading = "Servers")]
+    pub server_directives: Option<String>,
 
     /// CPUs for the generator, which runs one thread on each. [default: the remaining CPUs]
     #[arg(long, help_heading = "Generator")]
@@ -61,6 +76,12 @@ pub struct Options {
     /// Duration of each measurement.
     #[arg(short = 'D', long, default_value = "10s", value_parser = duration, help_heading = "Load")]
     pub duration: Duration,
+    /// Open loop: send this many requests per second, regardless of how fast the server replies.
+    #[arg(long, value_parser = rate, help_heading = "Load")]
+    pub rate: Option<f64>,
+    /// Number of rounds, in which the servers take turns. The rows show medians.
+    #[arg(long, default_value_t = 1, value_parser = within::<1, 1000>, help_heading = "Load")]
+    pub repeat: usize,
 
     /// Write the result as JSON. Use - for standard output.
     #[arg(long, help_heading = "Output")]

@@ -69,6 +69,13 @@ impl Row {
         )
     }
 
+    /// The cells of its line, and of a second line if a replica was measured.
+    fn lines(&self) -> impl Iterator<Item = Vec<String>> {
+        let replica =
+            |us| ["", "replica", "", "", "", "", "", &format!("{us:.2}")].map(String::from).to_vec();
+        [self.cells()].into_iter().chain(self.replica_us_per_request.map(replica))
+    }
+
     fn cells(&self) -> Vec<String> {
         let ms = |value: f64| milliseconds((value * 1e6) as u64);
         let mut cells = vec![
@@ -153,7 +160,7 @@ pub fn text(table: &Table) -> String {
             "\n{heading}\n{}",
             line(table.columns().iter().map(|(head, _)| head.to_string()).collect())
         );
-        out.extend(rows.iter().map(|row| line(row.cells())));
+        out.extend(rows.iter().flat_map(|row| row.lines()).map(line));
     }
     out.push('\n');
     out.extend(
@@ -173,15 +180,15 @@ pub fn page(table: &Table) -> String {
     );
     for (heading, rows) in table.parts() {
         let head: String = table.columns().iter().map(|(name, _)| format!("<th>{name}</th>")).collect();
-        let line = |row: &&Row| {
-            let cells: String = row.cells().iter().map(|cell| format!("<td>{}</td>", escape(cell))).collect();
+        let line = |cells: Vec<String>| {
+            let cells: String = cells.iter().map(|cell| format!("<td>{}</td>", escape(cell))).collect();
             format!("<tr>{cells}</tr>")
         };
         body += &format!(
             "<section><h2>{}</h2>{}<div class='wide'><table><tr>{head}</tr>{}</table></div>{}</section>\n",
             escape(&heading),
             chart(&rows),
-            rows.iter().map(line).collect::<String>(),
+            rows.iter().flat_map(|row| row.lines()).map(line).collect::<String>(),
             paragraphs("warn", limits(rows.iter().copied()))
         );
     }

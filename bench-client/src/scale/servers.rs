@@ -1,5 +1,6 @@
 //! The servers of one step: one Ringmaster, a cluster with a process of Redis or Valkey on each CPU, or one such process.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
@@ -24,12 +25,18 @@ const BUS_OFFSET: u16 = 10_000;
 /// `maxclients`, unless the load needs more.
 const CLIENTS_MIN: usize = 10_000;
 /// For `--production`. A rewrite of the AOF would disturb whichever row it falls in.
-const DURABLE: &str = "--appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0";
+const DURABLE: &str = "--appendonly yes --auto-aof-rewrite-percentage 0";
+/// For `--replicas`. If a replica that falls behind were dropped, a full sync would be measured.
+const PATIENT: &str = "--client-output-buffer-limit replica 0 0 0";
+/// The user that has the rules of `--acl`.
+pub const ACL_USER: &str = "load";
 
 /// Running servers. Dropping them ends them and removes their files.
 pub struct Servers {
     /// What can be measured, with its port.
     pub ways: Vec<(Way, u16)>,
+    /// Where the load goes instead with `--tls`.
+    pub tls_port: Option<u16>,
     /// A temporary folder.
     pub folder: PathBuf,
     /// A random password. It keeps others out, and keeps the load from any server but these.
@@ -37,47 +44,47 @@ pub struct Servers {
     /// The addresses of the cluster nodes. Process i answers at node i.
     nodes: Vec<SocketAddr>,
     processes: Vec<Child>,
-    replica: Option<Child>,
+    replicas: Vec<(SocketAddr, Child)>,
+    /// The arguments that the options give to every process.
+    directives: Vec<OsString>,
+    /// The first port that no server has.
+    next_port: u16,
 }
 
 impl Servers {
     /// Starts one process with a core on each CPU.
     pub fn ringmaster(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
-        let ingress = options.port + step.cores() as u16;
-        wait_for_port(SocketAddr::new(options.bind, ingress))?;
+        let mut servers = Servers::new(options, step.cores())?;
+        let ingress = servers.take_ports(1)?;
         // The keys of a workload may be in several slots, which the ports of the cores refuse.
-        let core_ports = options.workload.is_empty().then_some((Way::CorePorts, options.port));
-        let ways = core_ports.into_iter().chain([(Way::Ingress, ingress)]).collect();
-        let mut servers = Servers::new(options, step.cores(), ways)?;
-        let mut common = format!("--cores {}", step.cores());
-        if options.production {
-            common += &format!(" {DURABLE} --ingress-parallel-scripts tagged");
-        }
-        let more = format!("{common} --bootstrap yes --ingress-port {ingress}");
+        servers.ways.extend(options.workload.is_empty().then_some((Way::CorePorts, options.port)));
+        servers.ways.push((Way::Ingress, ingress));
+        servers.add_directives(Some(&format!("--cores {}", step.cores())));
+        servers.add_directives(options.production.then_some("--ingress-parallel-scripts tagged"));
+        servers.add_directives(options.server_directives.as_deref());
+        let tls = servers.tls_directive(options, "--ingress-tls-port")?;
+        let more = format!("--bootstrap yes --ingress-port {ingress} {tls}");
         servers.start(program, &step.server_cpus.0, step.connections, &more)?;
         servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
-        if options.production {
-            let more = format!("{common} --ingress-port {}", usize::from(ingress) + 1 + step.cores());
-            servers.add_replica(program, options, step, &more)?;
-        }
+        servers.add_replicas(program, options, step)?;
         Ok(servers)
     }
 
     /// Starts what the ingress replaces: one process without cluster mode, on one CPU.
     pub fn standalone(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
-        let mut servers = Servers::new(options, 1, vec![(Way::Standalone, options.port)])?;
-        let more = if options.production { DURABLE } else { "--cluster-enabled no" };
-        servers.start(program, &step.server_cpus.0[..1], step.connections, more)?;
+        let mut servers = Servers::new(options, 1)?;
+        servers.ways.push((Way::Standalone, options.port));
+        let more = format!("--cluster-enabled no {}", servers.tls_directive(options, "--tls-port")?);
+        servers.start(program, &step.server_cpus.0[..1], step.connections, &more)?;
         servers.wait_for(&["PING"], "PONG")?;
-        if options.production {
-            servers.add_replica(program, options, step, more)?;
-        }
+        servers.add_replicas(program, options, step)?;
         Ok(servers)
     }
 
     /// Starts a process on each CPU, and makes them a cluster with equal shares of the slots.
     pub fn peers(program: &Path, options: &Options, step: &Step) -> Result<Servers, String> {
-        let mut servers = Servers::new(options, step.cores(), vec![(Way::Peer, options.port)])?;
+        let mut servers = Servers::new(options, step.cores())?;
+        servers.ways.push((Way::Peer, options.port));
         for cpu in &step.server_cpus.0 {
             servers.start(program, &[*cpu], step.connections / step.cores(), "--cluster-enabled yes")?;
         }
@@ -96,20 +103,55 @@ impl Servers {
         Ok(servers)
     }
 
-    fn new(options: &Options, cores: usize, ways: Vec<(Way, u16)>) -> Result<Servers, String> {
-        let addresses = |first: u16| (first..).take(cores).map(|port| SocketAddr::new(options.bind, port));
-        addresses(options.port).chain(addresses(options.port + BUS_OFFSET)).try_for_each(wait_for_port)?;
+    fn new(options: &Options, cores: usize) -> Result<Servers, String> {
         let password = random_word()?;
         let folder = std::env::temp_dir().join(format!("ringmaster-bench-{}", random_word()?));
         fs::create_dir(&folder).map_err(|e| format!("cannot create {}: {e}", folder.display()))?;
-        Ok(Servers {
-            ways,
+        let user = options.acl.as_ref().map(|rules| format!("--user {ACL_USER} on >{password} {rules}"));
+        let mut servers = Servers {
+            ways: Vec::new(),
+            tls_port: None,
             folder,
             password,
-            nodes: addresses(options.port).collect(),
+            nodes: (options.port..).take(cores).map(|port| SocketAddr::new(options.bind, port)).collect(),
             processes: Vec::new(),
-            replica: None,
-        })
+            replicas: Vec::new(),
+            directives: Vec::new(),
+            next_port: options.port,
+        };
+        servers.take_ports(cores)?;
+        servers.add_directives(Some("--repl-diskless-sync-delay 0"));
+        servers.add_directives(options.production.then_some(DURABLE));
+        servers.add_directives(options.replicas.map(|_| PATIENT));
+        servers.add_directives(user.as_deref());
+        servers.add_directives(options.directives.as_deref());
+        Ok(servers)
+    }
+
+    fn add_directives(&mut self, words: Option<&str>) {
+        self.directives.extend(words.unwrap_or_default().split_whitespace().map(OsString::from));
+    }
+
+    /// Waits until the next `count` ports and their bus ports are free. Returns the first.
+    fn take_ports(&mut self, count: usize) -> Result<u16, String> {
+        let first = self.next_port;
+        self.next_port += count as u16;
+        let ports = (first..self.next_port).flat_map(|port| [port, port.saturating_add(BUS_OFFSET)]);
+        ports.map(|port| SocketAddr::new(self.nodes[0].ip(), port)).try_for_each(wait_for_port)?;
+        Ok(first)
+    }
+
+    /// With `--tls`, takes a port and returns the directive `name` for it.
+    fn tls_directive(&mut self, options: &Options, name: &str) -> Result<String, String> {
+        let Some(file) = &options.tls else { return Ok(String::new()) };
+        let file = file.canonicalize().map_err(|e| format!("{}: {e}", file.display()))?;
+        for directive in ["--tls-cert-file", "--tls-key-file"] {
+            self.directives.extend([directive.into(), file.clone().into()]);
+        }
+        self.add_directives(Some("--tls-auth-clients no"));
+        let port = self.take_ports(1)?;
+        self.tls_port = Some(port);
+        Ok(format!("{name} {port}"))
     }
 
     fn start(&mut self, program: &Path, cpus: &[usize], clients: usize, more: &str) -> Result<(), String> {
@@ -118,23 +160,23 @@ impl Servers {
         Ok(())
     }
 
-    /// Starts a replica on the ports after its master's, and waits until it is in sync.
-    fn add_replica(
-        &mut self,
-        program: &Path,
-        options: &Options,
-        step: &Step,
-        more: &str,
-    ) -> Result<(), String> {
-        let master = SocketAddr::new(options.bind, self.ways[0].1);
-        let first = master.port() + 1;
-        let ports = (first..).take(self.cpus() + 1).flat_map(|port| [port, port.saturating_add(BUS_OFFSET)]);
-        ports.map(|port| SocketAddr::new(options.bind, port)).try_for_each(wait_for_port)?;
+    /// Starts the replicas, and waits until they are in sync.
+    fn add_replicas(&mut self, program: &Path, options: &Options, step: &Step) -> Result<(), String> {
+        let (ip, (way, master)) = (options.bind, self.ways[0]);
         let cpus = if options.via.is_none() { &step.generator_cpus.0[..] } else { &[] };
-        let more =
-            format!("{more} --masterauth {} --replicaof {} {}", self.password, master.ip(), master.port());
-        self.replica = Some(self.spawn(program, first, cpus, 0, &more)?);
-        self.wait_at(&[master], &["INFO", "replication"], "state=online")
+        for _ in 0..options.replicas.unwrap_or(options.production.into()) {
+            let first = self.take_ports(self.cpus())?;
+            let mut address = SocketAddr::new(ip, first);
+            let mut more = format!("--masterauth {} --replicaof {ip} {master}", self.password);
+            if way == Way::Ingress {
+                address.set_port(self.take_ports(1)?);
+                more += &format!(" --ingress-port {}", address.port());
+            }
+            self.replicas.push((address, self.spawn(program, first, cpus, 0, &more)?));
+            self.wait_at(&[address], &["INFO", "replication"], "master_link_status:up")?;
+            self.wait_at(&[SocketAddr::new(ip, master)], &["INFO", "replication"], "state=online")?;
+        }
+        Ok(())
     }
 
     fn spawn(
@@ -157,8 +199,10 @@ impl Servers {
             format!("--bind {ip} --cluster-announce-ip {ip} --port {port} --maxclients {clients} {more}");
         let mut command = Command::new(program);
         command
-            .args(words.split(' '))
-            .args(["--save", "", "--requirepass", &self.password, "--dir"])
+            .args(["--save", ""])
+            .args(&self.directives)
+            .args(words.split_whitespace())
+            .args(["--requirepass", &self.password, "--dir"])
             .arg(folder);
         // In a group of its own it does not get the terminal's Ctrl-C, which would look like a failure.
         command.stdin(Stdio::null()).stdout(output).process_group(0);
@@ -193,7 +237,8 @@ impl Servers {
 
     /// Fails if a server has ended.
     pub fn check(&mut self) -> Result<(), String> {
-        self.processes.iter_mut().chain(&mut self.replica).find_map(Child::ending).map_or(Ok(()), Err)
+        let replicas = self.replicas.iter_mut().map(|(_, process)| process);
+        self.processes.iter_mut().chain(replicas).find_map(Child::ending).map_or(Ok(()), Err)
     }
 
     /// Number of CPUs that the servers run on.
@@ -225,10 +270,32 @@ impl Servers {
         Ok(locked.map(|(_, locked)| (locked, counts.map(|(_, count)| count).sum())))
     }
 
-    /// The CPU time of all processes so far, in user space and in the kernel.
+    /// The CPU time of all masters so far, in user space and in the kernel.
     pub fn cpu_seconds(&self) -> Result<f64, String> {
+        self.cpu_seconds_of(&self.nodes[..self.processes.len()])
+    }
+
+    /// The CPU time of the first replica, once all replicas have applied the writes so far.
+    pub fn replica_cpu_seconds(&mut self) -> Result<f64, String> {
+        let (mut master, count) = (self.admin_at(self.ways[0].1)?, self.replicas.len());
+        // WAIT is about the writes of its own connection.
+        master.call(&["SET", "scale:last", "1"])?;
+        let until = Instant::now() + START_LIMIT;
+        while master.call(&["WAIT", &count.to_string(), "100"])?.integer() < count as i64 {
+            self.check().and_then(|()| pause())?;
+            if Instant::now() > until {
+                return Err(format!("a replica did not catch up in {START_LIMIT:?}"));
+            }
+        }
+        if !master.call(&["INFO", "stats"])?.text().contains(&format!("sync_full:{count}\r")) {
+            return Err("a replica needed another full sync".into());
+        }
+        self.cpu_seconds_of(&[self.replicas[0].0])
+    }
+
+    fn cpu_seconds_of(&self, processes: &[SocketAddr]) -> Result<f64, String> {
         let mut seconds = 0.0;
-        for node in &self.nodes[..self.processes.len()] {
+        for node in processes {
             let info = self.admin(*node)?.call(&["INFO", "cpu"])?.text();
             for name in ["used_cpu_sys:", "used_cpu_user:"] {
                 let value = info.lines().find_map(|line| line.strip_prefix(name)?.parse::<f64>().ok());
@@ -242,7 +309,7 @@ impl Servers {
 impl Drop for Servers {
     fn drop(&mut self) {
         self.processes.clear();
-        self.replica = None;
+        self.replicas.clear();
         let _ = fs::remove_dir_all(&self.folder);
     }
 }

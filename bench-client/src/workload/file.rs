@@ -15,13 +15,16 @@ use crate::workload::{Fill, Subscribers, Workload, command};
 const FILE_MAX: u64 = 1024 * 1024;
 
 /// The built-in workloads in `bench-client/workloads/`, by name.
-const PRESETS: [(&str, &str); 6] = [
+const PRESETS: [(&str, &str); 9] = [
     ("cache", include_str!("../../workloads/cache.toml")),
     ("session", include_str!("../../workloads/session.toml")),
     ("counter", include_str!("../../workloads/counter.toml")),
     ("leaderboard", include_str!("../../workloads/leaderboard.toml")),
     ("queue", include_str!("../../workloads/queue.toml")),
     ("classic", include_str!("../../workloads/classic.toml")),
+    ("reads", include_str!("../../workloads/reads.toml")),
+    ("writes", include_str!("../../workloads/writes.toml")),
+    ("pairs", include_str!("../../workloads/pairs.toml")),
 ];
 
 /// Those in `bench-client/workloads/ingress/`: what applications commonly do with a standalone server.
