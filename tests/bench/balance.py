@@ -7,18 +7,16 @@ One process of two cores, one cluster client. What each slot is asked for is lea
 that the first core has its share of it, and balancing is switched on. Each second the CPU of both cores' threads is shown, and the
 moves. The verdict: within 30 s they are within 10 % of each other (means of 5 s), they stay so, and no slot moves after that.
 """
-import argparse, os, re, subprocess, time
+import argparse, os, re, time
 
-from servers import BENCH, Client, Server, ours, wait_until
+from servers import Client, Generator, Server, ours, wait_until
 
 LIMIT, WITHIN, WINDOW = 30, 0.10, 5
 
 
 def generator(server, options, seconds):
-    words = [BENCH, "-q", "-p", server.port, "--cluster", "yes", "-c", 20, "-P", options.pipeline, "-r", 100_000, "-d", 64,
-             "--distribution", f"zipf:{options.exponent}", "--rate", options.rate, "--duration", f"{seconds}s",
-             "--command", "SET __key__ __data__"]
-    return subprocess.Popen([str(word) for word in words], stdout=subprocess.DEVNULL)
+    load = f"-t writes -c 20 -P {options.pipeline} --distribution zipf:{options.exponent} --rate {options.rate} -D {seconds}"
+    return Generator(server.port, load).process
 
 
 def asked_for(clients):

@@ -19,9 +19,7 @@ class Link:
     def __init__(self, template: str):
         listener = socket.create_server(("127.0.0.1", 0))
         self.server = Server(f"{template} --replicaof 127.0.0.1 {listener.getsockname()[1]}")
-        self.link = Client.__new__(Client)
-        self.link.socket = listener.accept()[0]
-        self.link.file, self.offset = self.link.socket.makefile("rb"), 0
+        self.link, self.offset = Client(listener.accept()[0]), 0
         while (name := self.request()[0].upper()) != b"PSYNC":
             self.link.send(b"+PONG\r\n" if name == b"PING" else b"+OK\r\n")
         self.link.send(b"+FULLRESYNC %s 0\r\n$%d\r\n%s" % (b"a" * 40, len(EMPTY_SNAPSHOT), EMPTY_SNAPSHOT))
@@ -60,8 +58,9 @@ def main() -> None:
     rounds = [[link.seconds_for(stream) for link in links.values()] for _ in range(1 + options.rounds)][1:]
     figures = [[median(values) for values in zip(*runs)] for runs in zip(*rounds)]
     for name, (seconds, cpu) in zip(links, figures):
+        threads, _ = links[name].server.threads()
         print(f"{name:9} {options.commands / seconds / 1e6:.2f} million a second, {figures[0][0] / seconds:.2f} times Valkey's;"
-              f" {cpu / options.commands * 1e6:.2f} us of CPU for each")
+              f" {cpu / options.commands * 1e6:.2f} us of CPU for each, {max(threads.values()) / threads.total():.0%} of it on the busiest thread")
 
 
 if __name__ == "__main__":

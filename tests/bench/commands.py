@@ -8,7 +8,7 @@ counts. At the end it names the rows that the peer refuses, and the commands tha
 """
 import argparse, functools, os, random, re, shlex
 
-from servers import HERE, Client, Server, median, ours, own_all_slots, peer
+from servers import HERE, Client, Server, form_cluster, median, ours, peer
 
 LIBRARY = "#!lua name=bench\nredis.register_function{function_name='one', callback=function() return 1 end, flags={'no-writes'}}"
 
@@ -96,7 +96,7 @@ def main():
     rows = [row for row in map(str.strip, open(os.path.join(HERE, "commands.txt"))) if row and row[0] != "#"]
     servers = [Server(ours(options.binary), cpu=0), Server(peer(options.peer), cpu=0)]
     for server in servers:
-        own_all_slots(server)
+        form_cluster([server.port])
     # The kernel's count of a process's CPU is exact only while it does not run.
     os.sched_setaffinity(0, {0})
     results, refused = [], set()

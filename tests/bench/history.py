@@ -7,7 +7,7 @@ that ends with an error, a timeout or a closed connection may or may not have ru
 import collections, itertools, queue, random, socket, threading, time
 from typing import NamedTuple
 
-from shards import Connection
+from servers import Client
 
 Address = tuple[str, int]
 BROKEN = (OSError, EOFError, ValueError)
@@ -79,7 +79,7 @@ class ClusterClient:
 
     def __init__(self, nodes: list[Address], timeout: float):
         self.nodes, self.timeout = nodes, timeout
-        self.connections: dict[Address, Connection] = {}
+        self.connections: dict[Address, Client] = {}
         self.owners: dict[str, Address] = {}
 
     def call(self, command: str, key: str, *words: bytes) -> tuple[object, Reply] | None:
@@ -88,7 +88,7 @@ class ClusterClient:
         for _ in range(5):
             try:
                 if node not in self.connections:
-                    self.connections[node] = Connection(node, self.timeout)
+                    self.connections[node] = Client(node, self.timeout)
                 if asking:
                     self.connections[node].call("ASKING")
                 sent = time.monotonic()
@@ -150,7 +150,7 @@ class Load:
         """Does not wait for replies: a master that wakes up must find requests that are newer than its successor."""
         while not self.done.wait(0.07):
             try:
-                connection, pending = Connection(node), queue.SimpleQueue()
+                connection, pending = Client(node, timeout=30), queue.SimpleQueue()
             except OSError:
                 continue
             receiver = threading.Thread(target=self.receive, args=(connection, node, pending), daemon=True)
@@ -166,7 +166,7 @@ class Load:
             pending.put(None)
             receiver.join()
 
-    def receive(self, connection: Connection, node: Address, pending: queue.SimpleQueue) -> None:
+    def receive(self, connection: Client, node: Address, pending: queue.SimpleQueue) -> None:
         for history, words, sent in iter(pending.get, None):
             try:
                 value = connection.read()

@@ -10,8 +10,8 @@ With --replica each server has one, which gets PINGs too; with --log it has an a
 """
 import argparse, itertools, multiprocessing, os, re, time
 
-from replication import attach
-from servers import Client, Server, ours, own_all_slots, peer
+from servers import Client, Server, form_cluster, ours, peer
+from shards import create
 
 MB = 1_000_000
 
@@ -81,9 +81,11 @@ VALUES = {"string": string} | {
 def one_node(command, has_replica):
     server = Server(command, cpu=0)
     server.core_ports = [server.port]
-    own_all_slots(server)
     if has_replica:
-        server.core_ports.append(attach(server, command).port)
+        server.core_ports.append(Server(command, cpu=1).port)
+        create([[("127.0.0.1", port) for port in server.core_ports]])
+    else:
+        form_cluster(server.core_ports)
     return server
 
 

@@ -5,8 +5,8 @@ Ends with 1 if an order or an acknowledged write is lost, or a write is refused.
 """
 import argparse
 
-from servers import Server, median, ours, wait_until
-from shards import Connection, Writer, create, is_master, longest_gap, lost, stop, wait_for_writes
+from servers import Client, Server, median, ours, wait_until
+from shards import Writer, create, is_master, longest_gap, lost, stop, wait_for_writes
 
 
 def run(count, rounds):
@@ -16,7 +16,7 @@ def run(count, rounds):
     for number in range(rounds):
         pairs = [[Writer(node, f"{{{key}}}{number}") for node in shard] for shard, key in zip(shards, keys)]
         wait_for_writes(pairs)
-        operators = [Connection(replica) for _, replica in shards]
+        operators = [Client(replica, timeout=30) for _, replica in shards]
         for operator in operators:
             operator.send(b"CLUSTER FAILOVER\r\n")
         wait_until(f"all orders of round {number} happen", lambda: not any(is_master(master) for master, _ in shards), 10)

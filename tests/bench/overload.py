@@ -8,9 +8,9 @@ Nobody dies here, so every failure that a node marks and every election is false
 comes from what the nodes say at the end: roles, current epoch, and their logs. Ends with 1 after a false failover. Shown beside
 it: how long tasks waited for a CPU (/proc/pressure/cpu), the load, and the writes that went through.
 """
-import argparse, json, os, subprocess, tempfile, time
+import argparse, os, subprocess, time
 
-from servers import BENCH, Server, ours, wait_until
+from servers import Generator, Server, ours, wait_until
 
 OPTIONS = " --cluster-node-timeout {timeout} --repl-diskless-sync-delay 0"
 
@@ -31,8 +31,7 @@ def gather(options):
 def view(servers):
     """Each node's role, and the epoch of the cluster."""
     roles = [server.client.info("replication")["role"] for server in servers]
-    epochs = [dict(line.split(":") for line in server.client.call("CLUSTER", "INFO").decode().split())["cluster_current_epoch"]
-              for server in servers]
+    epochs = [server.client.fields("CLUSTER", "INFO")["cluster_current_epoch"] for server in servers]
     return roles, max(map(int, epochs))
 
 
@@ -58,22 +57,16 @@ def main():
     servers = gather(options)
     before = view(servers)
     burners = [subprocess.Popen(["sh", "-c", "while :; do :; done"]) for _ in range(options.burners)]
-    with tempfile.NamedTemporaryFile(suffix=".json") as file:
-        words = [BENCH, "-q", "-p", servers[0].port, "--cluster", "yes", "-c", 10, "-r", 100_000, "-d", 100,
-                 "--verify", "--rate", options.rate, "--duration", f"{int(options.minutes * 60)}s", "--json", file.name]
-        waited, loads = waited_for_cpu(), []
-        generator = subprocess.Popen([str(word) for word in words], stdout=subprocess.DEVNULL)
-        begun = time.monotonic()
-        while generator.poll() is None:
-            time.sleep(5)
-            loads.append(os.getloadavg()[0])
-        took = time.monotonic() - begun
-        waited = waited_for_cpu() - waited
-        run = json.load(open(file.name))["runs"][0]
+    waited, loads, begun = waited_for_cpu(), [], time.monotonic()
+    generator = Generator(servers[0].port, f"-c 10 -r 100000 -d 100 --verify --rate {options.rate} -D {options.minutes * 60}")
+    while generator.is_running():
+        time.sleep(5)
+        loads.append(os.getloadavg()[0])
+    took, waited = time.monotonic() - begun, waited_for_cpu() - waited
     for burner in burners:
         burner.kill()
         burner.wait()
-    after = view(servers)
+    after, run = view(servers), generator.result(may_fail=True)
     counts, latency = run["counts"], run["latency"]
     print(f"{took:.0f} s; a task waited for a CPU in {100 * waited / took:.0f} % of the time; load {min(loads):.1f} to {max(loads):.1f}, "
           f"mean {sum(loads) / len(loads):.1f}")

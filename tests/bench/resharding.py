@@ -2,8 +2,8 @@
 import binascii, collections, contextlib, itertools, random, threading, time
 
 from history import BROKEN, Address, clock
-from servers import wait_until
-from shards import Connection, ask, is_master
+from servers import Client, wait_until
+from shards import ask, is_master
 
 ATOMIC, BY_KEY, JOINED = "atomic moves", "moves key by key", "split shards repaired"
 
@@ -13,7 +13,7 @@ def slot_of(tag: str) -> int:
 
 
 def call(node: Address, *words):
-    return Connection(node, timeout=2).call(*words)
+    return Client(node, timeout=2).call(*words)
 
 
 def view_of(node: Address) -> list:

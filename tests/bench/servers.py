@@ -1,11 +1,15 @@
-"""What the measuring programs of this folder share: servers as processes, a small client, and the kernel's figures of them.
+"""What the measuring programs of this folder share: servers as processes, the load generator, options and tables.
 
 Commands of servers are templates: {port}, {other_port}, {last_port} and {dir} are filled in. Ports begin at BASE_PORT (7600) of the
 environment; our binaries are those in RELEASE, or else in target/release.
 """
-import atexit, ctypes, os, shlex, shutil, signal, socket, statistics, subprocess, tempfile, time
+import argparse, atexit, collections, contextlib, ctypes, inspect, json, os, pathlib, re, shlex, shutil, signal, subprocess, sys, tempfile, time
+from statistics import median
 
 HERE = os.path.dirname(os.path.abspath(__file__))
+sys.path.append(os.path.join(HERE, "../kit"))
+from resp import Client
+
 RELEASE = os.environ.get("RELEASE") or os.path.join(HERE, "../../target/release")
 BENCH = os.path.join(RELEASE, "ringmaster-bench")
 LIBC = ctypes.CDLL(None)
@@ -27,55 +31,8 @@ def peer(kind, options=""):
     return f"{binary} --port {{port}} --dir {{dir}} --save '' --cluster-enabled yes {options}"
 
 
-class Client:
-    """One connection; `call` gives the reply as bytes, a number, a list or None, and raises on an error."""
-
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), timeout=300)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.file = self.socket.makefile("rb")
-
-    @staticmethod
-    def encode(words):
-        words = [word if isinstance(word, bytes) else str(word).encode() for word in words]
-        return b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in words)
-
-    def send(self, data):
-        self.socket.sendall(data)
-
-    def call(self, *words):
-        self.send(self.encode(words))
-        return self.read()
-
-    def read(self):
-        line = self.file.readline()
-        kind, rest = line[:1], line[1:].rstrip()
-        if kind == b"-":
-            raise RuntimeError(rest.decode())
-        if kind == b":":
-            return int(rest)
-        if kind == b"$":
-            return None if rest == b"-1" else self.file.read(int(rest) + 2)[:-2]
-        if kind == b"*":
-            return [self.read() for _ in range(int(rest))]
-        if kind == b"+":
-            return rest
-        raise EOFError("the server closed the connection")
-
-    def drop_replies(self, requests):
-        """Sends requests and reads their replies without parsing them. Raises if the first is an error."""
-        end, tail = b"$7\r\nthe end\r\n", b""
-        self.send(requests)
-        self.send(b"*2\r\n$4\r\nECHO\r\n" + end)
-        while not tail.endswith(end):
-            more = self.file.read1(1 << 18)
-            if not more or not tail and more[:1] == b"-":
-                raise RuntimeError(more or "the server closed the connection")
-            tail = tail[-len(end):] + more[-len(end):]
-
-    def info(self, section):
-        text = self.call("INFO", section).decode()
-        return dict(line.split(":", 1) for line in text.split("\r\n") if ":" in line)
+def template(kind):
+    return ours() if kind == "ours" else peer(kind)
 
 
 class Server:
@@ -86,6 +43,7 @@ class Server:
         self.port, _next_port = _next_port, _next_port + room
         self.other_port, self.last_port = self.port + room // 2, self.port + room - 1
         self.template, self.cpu = template, cpu
+        self.client_port = self.other_port if "--ingress-port {other_port}" in template else self.port
         self.folder = folder or tempfile.mkdtemp(prefix="bench-")
         self.start()
 
@@ -119,10 +77,21 @@ class Server:
             raise OSError(error, os.strerror(error))
         return time.clock_gettime(clock.value)
 
-    def resident(self, what="VmRSS"):
+    def threads(self):
+        """The CPU nanoseconds and the context switches of each thread."""
+        times, switches = collections.Counter(), collections.Counter()
+        for task in pathlib.Path(f"/proc/{self.pid}/task").iterdir():
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+                status = (task / "status").read_text()
+                thread = status.split()[1], task.name
+                times[thread] = int((task / "schedstat").read_text().split()[0])
+                switches[thread] = sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status)))
+        return times, switches
+
+    def resident(self, what="VmRSS", file="status"):
         """Bytes of this process and of the children it forked."""
         children = open(f"/proc/{self.pid}/task/{self.pid}/children").read().split()
-        return sum(status(pid, what) for pid in [self.pid, *children])
+        return sum(status(pid, what, file) for pid in [self.pid, *children])
 
     def stop(self, keep=False):
         if self.process.poll() is None:
@@ -132,21 +101,44 @@ class Server:
             shutil.rmtree(self.folder, ignore_errors=True)
 
 
-def status(pid, what):
+def status(pid, what, file):
     try:
-        lines = open(f"/proc/{pid}/status").readlines()
+        lines = open(f"/proc/{pid}/{file}").readlines()
     except OSError:
         return 0
     return next((int(line.split()[1]) * 1024 for line in lines if line.startswith(what + ":")), 0)
 
 
-def private(pid):
-    """Bytes that are this process's alone: what a forked child shares with its parent counts once."""
-    try:
-        lines = open(f"/proc/{pid}/smaps_rollup").readlines()
-    except OSError:
-        return 0
-    return sum(int(line.split()[1]) * 1024 for line in lines if line.startswith("Pss:"))
+class Generator:
+    """A run of ringmaster-bench, which begins at once and does not outlive this program."""
+
+    def __init__(self, port, options, cpu=None):
+        pin = ["taskset", "-c", str(cpu)] if cpu is not None else []
+        words = [*pin, BENCH, *shlex.split(f"-q --json - --end-with-stdin -p {port} {options}")]
+        self.report, self.text = tempfile.TemporaryFile("w+"), tempfile.TemporaryFile("w+")
+        self.process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=self.report, stderr=self.text)
+
+    def is_running(self):
+        return self.process.poll() is None
+
+    def stop(self):
+        self.process.send_signal(signal.SIGINT)
+        return self
+
+    def result(self, may_fail=False):
+        """Waits for the end, and returns the run of the JSON report."""
+        self.process.wait()
+        self.report.seek(0)
+        report = json.loads(self.report.read() or "null")
+        if not report or report.get("problems") and not may_fail:
+            self.text.seek(0)
+            raise SystemExit(self.text.read())
+        return report["runs"][0]
+
+    def figures(self, name):
+        run = self.result()
+        yield from ((f"{name}: {figure}, ms", run["latency"][figure]) for figure in ("p50", "p99", "p999", "max"))
+        yield f"{name}: errors", run["counts"]["errors"]
 
 
 def wait_until(what, condition, seconds=120):
@@ -170,28 +162,73 @@ def standalone(kind, options="", cores=1, binary=None):
 
 
 def production(kind, options="", cores=1):
-    """Like `standalone`, with an AOF and a replica. `client_port` is the port for clients."""
+    """Like `standalone`, with an AOF and a replica."""
     options = f"--bind 127.0.0.1 --appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0 {options}"
     master, replica = (standalone(kind, options, cores) for _ in range(2))
-    master.client_port = master.other_port if kind == "ours" else master.port
     replica.client.call("REPLICAOF", "127.0.0.1", master.client_port)
     wait_until("the replica is in sync", lambda: replica.client.info("replication").get("master_link_status") == "up")
     return master
 
 
-def own_all_slots(server):
-    server.client.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    wait_until("the cluster is up", lambda: b"cluster_state:ok" in server.client.call("CLUSTER", "INFO"))
+def form_cluster(ports, owners=None):
+    """Makes a cluster of masters. All, or the first `owners`, share the slots. Returns a client of each."""
+    clients, owners = list(map(Client, ports)), owners or len(ports)
+    for index, client in enumerate(clients):
+        wait_until("the node has loaded its files", lambda: client.info("persistence")["loading"] == "0")
+        if index < owners:
+            client.call("CLUSTER", "ADDSLOTSRANGE", 16384 * index // owners, 16384 * (index + 1) // owners - 1)
+        client.call("CLUSTER", "SET-CONFIG-EPOCH", index + 1, raises=False)  # A core that knows its siblings may refuse.
+        if index:
+            client.call("CLUSTER", "MEET", "127.0.0.1", ports[0])
+    whole = {("cluster_state", "ok"), ("cluster_known_nodes", str(len(ports)))}
+    for client in clients:
+        wait_until("the cluster is up", lambda: whole <= client.fields("CLUSTER", "INFO").items(), 600)
+        wait_until("all have met", lambda: b"handshake" not in client.call("CLUSTER", "NODES"))
+    return clients
+
+
+def cluster(template, count, cpu=None):
+    """A cluster of `count` processes with one master each."""
+    servers = [Server(template, cpu) for _ in range(count)]
+    form_cluster([server.port for server in servers])
+    return servers
 
 
 def fill(client, count, size, batch=1000, key="key:%010d"):
     """Sets `count` keys to values of `size` bytes that do not compress."""
     for first in range(0, count, batch):
         numbers = range(first, min(first + batch, count))
-        client.send(b"".join(Client.encode(["SET", key % number, os.urandom(size)]) for number in numbers))
-        for _ in numbers:
-            client.read()
+        client.pipeline([Client.encode(["SET", key % number, os.urandom(size)]) for number in numbers], batch)
 
 
-def median(values):
-    return statistics.median(values)
+def timed(work, *arguments):
+    begun = time.perf_counter()
+    work(*arguments)
+    return time.perf_counter() - begun
+
+
+def compare(rounds, columns):
+    """Prints a table of medians. The columns take turns; each is a function that yields (name of a row, figure)."""
+    rows = collections.defaultdict(lambda: collections.defaultdict(list))
+    for _ in range(rounds):
+        for column, measure in columns.items():
+            for row, figure in measure():
+                rows[row][column].append(figure)
+    print(f"{'':36}" + "".join(f"{column:>18}" for column in columns))
+    for row, figures in rows.items():
+        print(f"{row:36}" + "".join(f"{median(figures[column]):18.3f}" for column in columns))
+
+
+def run_one_of(description, *functions):
+    """Runs the function that the command line names. Its parameters are the options; a tuple takes several values."""
+    parser = argparse.ArgumentParser(description=description)
+    commands = parser.add_subparsers(required=True, metavar="MEASUREMENT")
+    for function in functions:
+        command = commands.add_parser(function.__name__.replace("_", "-"), help=function.__doc__, description=function.__doc__)
+        command.set_defaults(function=function)
+        for name, parameter in inspect.signature(function).parameters.items():
+            default = parameter.default
+            kind = {"nargs": "+", "type": type(default[0])} if isinstance(default, tuple) else {"type": type(default)}
+            command.add_argument("--" + name.replace("_", "-"), default=default, help=f"default: {default}", **kind)
+    options = vars(parser.parse_args())
+    options.pop("function")(**options)

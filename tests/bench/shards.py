@@ -1,22 +1,13 @@
 """What the programs about failovers share: shards of a master and a replica, and writers that note what was acknowledged."""
-import binascii, itertools, socket, threading, time
+import binascii, itertools, threading, time
 
 from servers import Client, wait_until
-
-
-class Connection(Client):
-    """A client of any address."""
-
-    def __init__(self, address, timeout=30):
-        self.socket = socket.create_connection(address, timeout=timeout)
-        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.file = self.socket.makefile("rb")
 
 
 def ask(address, *words):
     """The reply, or nothing after an error."""
     try:
-        return Connection(address).call(*words)
+        return Client(address, timeout=30).call(*words)
     except (OSError, EOFError, RuntimeError):
         return b""
 
@@ -74,7 +65,7 @@ class Writer(threading.Thread):
         while not self.done.wait(0.01):
             number = b"%d" % next(self.numbers)
             try:
-                client = client or Connection(self.address)
+                client = client or Client(self.address, timeout=30)
                 client.call("SADD", self.key, number)
                 if not self.confirms or client.call("WAIT", 1, 200) >= 1:
                     self.written.add(number)
@@ -107,4 +98,4 @@ def longest_gap(pair):
 def lost(pair):
     """How many of its writes the present master does not have."""
     master = next(writer for writer in pair if is_master(writer.address))
-    return len((pair[0].written | pair[1].written) - set(Connection(master.address).call("SMEMBERS", master.key)))
+    return len((pair[0].written | pair[1].written) - set(Client(master.address, timeout=30).call("SMEMBERS", master.key)))

@@ -1,92 +1,86 @@
 #!/usr/bin/env python3
-"""A snapshot under load: memory it takes, what clients feel of it, how fast it is written and loaded. Ours beside Valkey's.
+"""Snapshots of 1,000-byte values, compared with Valkey. The files are in $TMPDIR, which must be on a disk."""
+import glob, os, subprocess, time
+from functools import partial
 
-usage: snapshot.py [--gigabytes 2] [--value 1000] [--rate 5000]
+from servers import Client, Generator, cluster, compare, fill, run_one_of, standalone, template, timed, wait_until
 
-Each server in turn, on CPU 0, holds so many gigabytes; the generator (CPU 1) overwrites keys at a steady rate, so that the
-latency counts from the intended time. Memory is the proportional share of the process and of the child it forks: pages they
-share count once. `load` is a restart from the file.
-"""
-import argparse, json, os, subprocess, tempfile, threading, time
-
-from servers import BENCH, Client, Server, fill, ours, own_all_slots, peer, private, wait_until
-
-MIB = 1 << 20
+SIZE = 1000
 
 
-def memory(server):
-    children = open(f"/proc/{server.pid}/task/{server.pid}/children").read().split()
-    return sum(private(pid) for pid in [server.pid, *children])
+def overwrite(port, keys, rate, seconds, cpu=None):
+    return Generator(port, f"--cluster no -t writes -c 20 -r {keys} -d {SIZE} --key-size 14 --rate {rate} -D {seconds}", cpu=cpu)
 
 
-def generate(server, keys, value, rate, seconds):
-    """p50, p99 and p99.9 in milliseconds of SETs at `rate`."""
-    with tempfile.NamedTemporaryFile(suffix=".json") as file:
-        words = ["taskset", "-c", "1", BENCH, "-q", "-p", server.port, "--cluster", "no", "-c", 20, "-r", keys, "-d", value,
-                 "--key-size", 14, "--key-prefix", "key:", "--command", "SET __key__ __data__", "--rate", rate,
-                 "--duration", f"{seconds}s", "--json", file.name]
-        subprocess.run([str(word) for word in words], check=True, stdout=subprocess.DEVNULL)
-        return json.load(open(file.name))
+def save_in_background(client, meanwhile=lambda: None):
+    client.call("BGSAVE")
+    wait_until("it has saved", lambda: meanwhile() or client.info("persistence")["rdb_bgsave_in_progress"] == "0")
 
 
-def percentiles(result):
-    latency = result["runs"][0]["latency"]
-    return "   ".join(f"{name} {latency[name]:7.2f} ms" for name in ("p50", "p99", "p999"))
+def memory(gigabytes=2.0, rate=5000, seconds=10.0):
+    """Additional memory and latency during BGSAVE under writes. One core runs on CPU 0, and the generator on CPU 1."""
+    def measure(kind):
+        [server], keys = cluster(template(kind), 1, cpu=0), int(gigabytes * 2**30 / SIZE)
+        fill(server.client, keys, SIZE)
+        yield from overwrite(server.port, keys, rate, seconds, cpu=1).figures("before")
+        # With Pss, a page that a forked child shares with its parent counts once.
+        used = partial(server.resident, "Pss", "smaps_rollup")
+        sizes, load = [used()], overwrite(server.port, keys, rate, seconds, cpu=1)
+        time.sleep(0.5)
+        yield "BGSAVE, s", timed(save_in_background, server.client, lambda: sizes.append(used()))
+        yield "additional memory, %", 100 * (max(sizes) / sizes[0] - 1)
+        yield from load.figures("during")
+        server.stop()
+
+    compare(1, {kind: partial(measure, kind) for kind in ("ours", "valkey")})
 
 
-def measure(name, template, keys, options):
-    server = Server(template, cpu=0)
-    own_all_slots(server)
-    fill(server.client, keys, options.value)
-    quiet = generate(server, keys, options.value, options.rate, 10)
-    before, most, done = memory(server), 0, threading.Event()
+def dumps(server):
+    return glob.glob(f"{server.folder}/**/dump.rdb", recursive=True)
 
-    def watch():
-        nonlocal most
-        while not done.is_set():
-            most = max(most, memory(server))
-            time.sleep(0.02)
 
-    during = {}
-    load = threading.Thread(target=lambda: during.update(generate(server, keys, options.value, options.rate, 10)))
-    load.start()
-    time.sleep(0.5)
-    watcher = threading.Thread(target=watch)
-    watcher.start()
-    saved, begun = server.client.info("persistence")["rdb_last_save_time"], time.monotonic()
-    server.client.call("BGSAVE")
-    wait_until("the snapshot is written", lambda: server.client.info("persistence")["rdb_bgsave_in_progress"] == "0")
-    took = time.monotonic() - begun
-    done.set()
-    watcher.join()
-    load.join()
-    file = os.path.join(server.folder, "dump.rdb")
-    size = os.path.getsize(file)
-    server.client.call("SAVE")  # unhindered
-    begun = time.monotonic()
-    server.client.call("SAVE")
-    alone = time.monotonic() - begun
+def cached_percent(server):
+    resident = subprocess.check_output(["fincore", "-nb", "-o", "RES", *dumps(server)])
+    return 100 * sum(map(int, resident.split())) / sum(map(os.path.getsize, dumps(server)))
+
+
+def restart(server, is_cold):
+    def serves():
+        try:
+            return Client(server.client_port).call("EXISTS", "a", "b") == 0
+        except (OSError, EOFError, RuntimeError):
+            return False
+
     server.stop(keep=True)
-    begun = time.monotonic()
-    server.start()
-    wait_until("the file is loaded", lambda: Client(server.port).info("persistence")["loading"] == "0")
-    loaded = time.monotonic() - begun
-    print(f"{name:8} growth {100 * (most - before) / before:6.1f} %   save {size / MIB / took:6.0f} MB/s under load, "
-          f"{size / MIB / alone:6.0f} alone   load {size / MIB / loaded:6.0f} MB/s", flush=True)
-    print(f"{'':8} before {percentiles(quiet)}\n{'':8} during {percentiles(during)}", flush=True)
-    server.stop()
+    for path in dumps(server) if is_cold else []:
+        with open(path) as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    return timed(server.start) + timed(wait_until, "it has loaded", serves)
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--gigabytes", type=float, default=2)
-    parser.add_argument("--value", type=int, default=1000, help="bytes")
-    parser.add_argument("--rate", type=int, default=5000, help="writes a second")
-    options = parser.parse_args()
-    keys = int(options.gigabytes * (1 << 30) / options.value)
-    measure("ours", ours(), keys, options)
-    measure("valkey", peer("valkey"), keys, options)
+def files(gigabytes=2.0, rate=5000, seconds=8.0, rounds=3, before=""):
+    """Saving and loading on two cores with each storage-io, and what stays in the page cache. --before adds another binary."""
+    def measure(server):
+        client = Client(server.client_port)
+        yield "SAVE, s", timed(client.call, "SAVE")
+        yield "BGSAVE, s", timed(save_in_background, client)
+        yield "cached after a save, %", cached_percent(server)
+        load = overwrite(server.client_port, keys, rate, seconds)
+        yield "BGSAVE under load, s", timed(save_in_background, client)
+        while load.is_running():  # A fast save must not leave most requests undisturbed.
+            save_in_background(client)
+        yield from load.figures("during BGSAVE")
+        yield "start after a save, s", restart(server, False)
+        yield "start with an empty cache, s", restart(server, True)
+        yield "cached after a start, %", cached_percent(server)
+
+    keys = int(gigabytes * 2**30 / SIZE)
+    servers = {way: standalone("ours", f"--storage-io {way}", 2) for way in ("direct", "buffered")} | {"valkey": standalone("valkey")}
+    if before:
+        servers["before"] = standalone("ours", cores=2, binary=before)
+    for server in servers.values():
+        fill(server.client, keys, SIZE)
+    compare(rounds, {name: partial(measure, server) for name, server in servers.items()})
 
 
-if __name__ == "__main__":
-    main()
+run_one_of(__doc__, memory, files)

@@ -11,23 +11,11 @@ This program runs on any number of CPUs. All figures are the master's:
   model       the time of Valkey's busiest thread, divided by the largest of: the serial time, the time of the busiest thread,
               and an equal share for each core. It ignores the network and the time for which cores wait for each other.
 """
-import argparse, collections, contextlib, json, pathlib, re, subprocess, urllib.request
+import argparse, re, shlex, urllib.request
 
-from servers import BENCH, production
+from servers import Generator, production
 
 WORKLOADS = ["web-cache", "limiters", "list-jobs", "acked-jobs", "script-jobs", "tagged-jobs"]
-
-
-def threads(server):
-    """The CPU nanoseconds and the context switches of each thread."""
-    times, switches = collections.Counter(), collections.Counter()
-    for task in pathlib.Path(f"/proc/{server.pid}/task").iterdir():
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            status = (task / "status").read_text()
-            thread = status.split()[1], task.name
-            times[thread] = int((task / "schedstat").read_text().split()[0])
-            switches[thread] = sum(map(int, re.findall(r"ctxt_switches:\s+(\d+)", status)))
-    return times, switches
 
 
 def lock_seconds(server):
@@ -38,18 +26,15 @@ def lock_seconds(server):
 def measure(server, workload, options, held=lambda server: 0):
     """Per operation: CPU time, context switches, serial time, and the time of the busiest thread. Also that thread's name."""
     def load(more):
-        line = f"-q --json - --fail-if errors>0 --cluster no --timeout 60s -p {server.client_port} -c {options.connections} {more}"
-        run = subprocess.run([BENCH, "-t", workload, *line.split()], capture_output=True, text=True)
-        if run.returncode:
-            raise SystemExit(run.stderr)
-        return json.loads(run.stdout)["runs"][0]["counts"]["answered"]
+        line = f"-t {shlex.quote(workload)} --fail-if errors>0 --cluster no --timeout 60s -c {options.connections} {more}"
+        return Generator(server.client_port, line).result()["counts"]["answered"]
 
     server.client.call("FLUSHALL", "SYNC")
     load(f"-n {options.connections}" + " --preload" * (workload == "web-cache"))
-    serial, before, cpu = held(server), threads(server), server.cpu_seconds()
+    serial, before, cpu = held(server), server.threads(), server.cpu_seconds()
     done = load(f"-D {options.seconds}s")
     cpu = server.cpu_seconds() - cpu
-    times, switches = (new - old for new, old in zip(threads(server), before))
+    times, switches = (new - old for new, old in zip(server.threads(), before))
     (name, _), busiest = times.most_common(1)[0]
     if server.client.call("WAIT", 1, 60_000) < 1:
         raise SystemExit(f"{workload}: the replica has not kept up")

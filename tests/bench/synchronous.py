@@ -7,16 +7,15 @@ take turns, and each ratio is the median of the ratios of the rounds.
 
 The master, the replica and the generator have a CPU each. On two CPUs, the replica shares that of the generator.
 """
-import argparse, collections, json, os, subprocess, time
+import argparse, collections, os, time
 
-from servers import BENCH, Server, median, ours, peer, wait_until
+from servers import Generator, Server, median, ours, peer, wait_until
 from shards import Writer, ask, create, is_master, stop, wait_for_writes, wait_until_whole
 
 SYSTEMS = ["synchronous", "default", "valkey"]
 LABELS = {"synchronous": "synchronous", "default": "default", "valkey": "valkey, WAIT 1"}
 MASTER_CPU, REPLICA_CPU, GENERATOR_CPU = (sorted(os.sched_getaffinity(0)) + [max(os.sched_getaffinity(0))] * 2)[:3]
-SET = ["--command", "SET __key__ __data__"]
-SET_AND_WAIT = ["--verify", "--reads", 0, "--wait", 1, "--wait-limit", "5s"]
+SET, SET_AND_WAIT = "-t writes", "--verify --reads 0 --wait 1 --wait-limit 5s"
 Figures = dict[tuple[str, str], list[float]]  # The values of the rounds, by figure and system.
 
 
@@ -34,13 +33,8 @@ def wait_for_guarantee(system: str, master: Server) -> None:
         wait_until("the guarantee is in force", lambda: b"cluster_synchronous_replication:ok" in ask(address(master), "CLUSTER", "INFO"))
 
 
-def generate(master: Server, seconds: float, *load) -> dict:
-    words = ["taskset", "-c", GENERATOR_CPU, BENCH, "-q", "-p", master.port, "--cluster", "no", "-r", 100_000, "-d", 64,
-             "-D", f"{int(seconds * 1000)}ms", "--fail-if", "errors>0", "--json", "-", *load]
-    done = subprocess.run(list(map(str, words)), capture_output=True, text=True)
-    if done.returncode:
-        raise SystemExit(done.stderr)
-    return json.loads(done.stdout)["runs"][0]
+def generate(master: Server, seconds: float, load: str) -> dict:
+    return Generator(master.port, f"--cluster no -r 100000 -d 64 -D {seconds} --fail-if errors>0 {load}", GENERATOR_CPU).result()
 
 
 def measure_writes(system: str, pair: list[Server], seconds: float, figures: Figures) -> None:
@@ -48,13 +42,13 @@ def measure_writes(system: str, pair: list[Server], seconds: float, figures: Fig
     for depth in (1, 16):
         wait_for_guarantee(system, master)
         before = [server.cpu_seconds() for server in pair]
-        run = generate(master, seconds, "-c", 50, "-P", depth, *write)
+        run = generate(master, seconds, f"-c 50 -P {depth} {write}")
         figures[f"SETs a second, pipelines of {depth}", system].append(run["throughput"])
         for role, server, cpu in zip(("master", "replica"), pair, before):
             figures[f"  us of the {role}'s CPU per write, {depth}", system].append((server.cpu_seconds() - cpu) * 1e6 / run["counts"]["answered"])
     # The generator times a write without its WAIT. With one connection, the rate gives the time of both.
-    for figure, load in [("us for a lone write", write), ("us for a round trip (PING)", ["--command", "PING"])]:
-        figures[figure, system].append(1e6 / generate(master, seconds / 2, "-c", 1, *load)["throughput"])
+    for figure, load in [("us for a lone write", write), ("us for a round trip (PING)", "--command PING")]:
+        figures[figure, system].append(1e6 / generate(master, seconds / 2, f"-c 1 {load}")["throughput"])
     if system == "synchronous" and b"cluster_in_sync_replicas:1" not in ask(address(master), "CLUSTER", "INFO"):
         raise SystemExit("the master has gone on without its replica")
 

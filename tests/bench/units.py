@@ -9,7 +9,7 @@ core, and with hash tags on two cores that take no lock: beyond that, the client
 """
 import argparse, os, subprocess, time
 
-from servers import BENCH, HERE, Client, Server, median, ours, peer
+from servers import HERE, Client, Generator, Server, median, ours, peer
 
 SCRIPT = "redis.call('decr',KEYS[1])return(redis.call('incr',KEYS[2]))"
 REQUESTS = {
@@ -47,10 +47,7 @@ def round_trip(port: int, lines: list[str], count: int) -> float:
 
 
 def throughput(port: int, line: str, count: int) -> float:
-    start = time.perf_counter()
-    words = [BENCH, "-q", "-p", port, "-c", 50, "-n", count, "-r", 100_000, "--cluster", "no", "--command", line]
-    subprocess.run([str(word) for word in words], check=True, capture_output=True)
-    return count / (time.perf_counter() - start)
+    return Generator(port, f"-n {count} -r 100000 --cluster no --command '{line}'").result()["throughput"]
 
 
 def jobs(port: int, count: int, queues: list[str]) -> float:

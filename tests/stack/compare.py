@@ -35,7 +35,7 @@ def json_command(peer: Client) -> list[Any]:
     filters = ["[?(@>0)]", "[?(@.a==1||@.b)]", '[?(@&&@.c!="a")]']
     is_legacy, is_read, steps = random.random() < 0.4, random.random() < 0.4, ""
     for _ in range(random.randrange(3)):
-        may_filter = is_read or set(peer("JSON.TYPE", "k", "$" + steps) or []) <= {"array"}
+        may_filter = is_read or set(peer.call("JSON.TYPE", "k", "$" + steps) or []) <= {"array"}
         steps += random.choice(simple if is_legacy else simple + many + filters * may_filter)
     path, text = steps or "." if is_legacy else "$" + steps, json.dumps(value(2))
     deep = path if is_legacy or random.random() < 0.7 else path + "..a"
@@ -105,7 +105,7 @@ class Pair:
         self.clients, self.compared, self.differences = (ours, theirs), 0, 0
 
     def check(self, command: list[Any], essence: Any = lambda reply: reply, context: Any = "") -> bool:
-        replies = [client(*command) for client in self.clients]
+        replies = [client.call(*command, raises=False) for client in self.clients]
         ours, theirs = ("an error" if isinstance(reply, Error) else essence(reply) for reply in replies)
         self.compared, self.differences = self.compared + 1, self.differences + (ours != theirs)
         if ours != theirs:
@@ -118,7 +118,7 @@ def compare_json(pair: Pair, count: int) -> None:
     content = lambda text: text and json.loads(text)
     for _ in range(count):
         fresh = random.choice([[value(3) for _ in range(3)], {name: value(3) for name in "abc"}])
-        before = json.dumps(fresh) if random.random() < 0.4 else pair.clients[1]("JSON.GET", "k")
+        before = json.dumps(fresh) if random.random() < 0.4 else pair.clients[1].call("JSON.GET", "k")
         pair.check(["JSON.SET", "k", "$", before] if before else ["DEL", "k"])
         command = json_command(pair.clients[1])
         if pair.check(command, context=before):

@@ -14,8 +14,9 @@ from typing import Any, Callable
 
 import numpy
 import servers
-from servers import Client, encode
+from servers import Client
 
+encode = Client.encode
 DIMENSIONS, QUERIES = 384, 100
 random = numpy.random.default_rng(1)
 BASIS = random.normal(size=(24, DIMENSIONS))
@@ -31,11 +32,11 @@ def cpu_seconds(client: Client) -> float:
 
 
 def memory(client: Client) -> int:
-    return int(client("INFO", "memory").split("used_memory:")[1].split()[0])
+    return int(client.info("memory")["used_memory"])
 
 
 def settle(client: Client) -> None:
-    while (info := client("FT.INFO", "i"))[info.index("indexing") + 1]:
+    while (info := client.call("FT.INFO", "i"))[info.index("indexing") + 1]:
         time.sleep(0.2)
 
 
@@ -61,7 +62,7 @@ class Run:
 
     def all(self, *words: Any) -> None:
         for client in self.clients:
-            client.pipeline([encode(words)], 1)
+            client.call(*words)
 
 
 def measure_json(run: Run, count: int) -> None:

@@ -1,7 +1,7 @@
 //! The least that a server on this ring can cost: it parses nothing, keeps nothing, and gives each request the same reply.
 //!
 //! `bare_ring PORT [BYTES]` answers with a string of BYTES bytes (64), and a SET or a PING with a status. A request is
-//! whatever begins with a star, which is enough for redis-benchmark. `tests/bench/requests.py` measures it.
+//! whatever begins with a star, which is enough for redis-benchmark. `tests/bench/overhead.py` measures it.
 
 use std::collections::HashMap;
 use std::io;

@@ -6,10 +6,12 @@ Prints the share of connections that arrived on the CPU of their core, and the c
 
 import ctypes
 import os
-import socket
 import subprocess
 import sys
 import time
+
+sys.path.append(os.path.join(os.path.dirname(__file__), "../../kit"))
+from resp import Client
 
 CONNECTIONS = 200
 INGRESS, PORTS = 6400, (6379, 6380)
@@ -19,15 +21,8 @@ def shell(script):
     subprocess.run(["bash", "-ec", script], check=True)
 
 
-def ask(connection, line):
-    connection.sendall(line.encode() + b"\r\n")
-    reply = connection.makefile("rb")
-    head = reply.readline()
-    return (reply.read(int(head[1:]) + 2) if head.startswith(b"$") else head).decode()
-
-
 def connect(port):
-    return socket.create_connection(("10.0.0.1", port), timeout=30)
+    return Client(("10.0.0.1", port), timeout=30, decodes=True)
 
 
 def wait_until(what, holds):
@@ -39,20 +34,20 @@ def wait_until(what, holds):
 
 def trial(name, sender_cpus):
     """Connects from these CPUs in turn. Returns the share of the metric, and the numbers of the connections of each core."""
-    wait_until("earlier clients are gone", lambda: all("name=c" not in ask(core, "CLIENT LIST") for core in cores))
+    wait_until("earlier clients are gone", lambda: all("name=c" not in core.call("CLIENT", "LIST") for core in cores))
     # A core tells its siblings how many clients it has when it accepts one, and otherwise only ten times a second.
     cores[:] = [connect(port) for port in PORTS]
     for core in cores:
-        ask(core, "CONFIG RESETSTAT")
+        core.call("CONFIG", "RESETSTAT")
     clients = []
     for number in range(CONNECTIONS):
         os.sched_setaffinity(0, {sender_cpus[number % len(sender_cpus)]})
         clients.append(connect(INGRESS))
-        assert ask(clients[-1], f"CLIENT SETNAME c{number}") == "+OK\r\n"
-    count = lambda field: sum(int(ask(core, "INFO stats").split(field + ":")[1].split()[0]) for core in cores)
+        assert clients[-1].call("CLIENT", "SETNAME", f"c{number}") == "OK"
+    count = lambda field: sum(int(core.info("stats")[field]) for core in cores)
     assert count("ringmaster_connections_remote") == CONNECTIONS
     share = count("ringmaster_connections_on_core_cpu") / CONNECTIONS
-    homes = [[int(word[6:]) for word in ask(core, "CLIENT LIST").split() if word.startswith("name=c")] for core in cores]
+    homes = [[int(word[6:]) for word in core.call("CLIENT", "LIST").split() if word.startswith("name=c")] for core in cores]
     print(f"{name}: {share:.2f} on their core's CPU, {len(homes[0])} and {len(homes[1])} connections")
     assert max(map(len, homes)) < 0.65 * CONNECTIONS
     return share, homes
@@ -75,7 +70,7 @@ server = subprocess.Popen(["taskset", "-c", "%d,%d" % tuple(cpus), sys.argv[1], 
 assert any("Ready to accept" in line for line in server.stdout)
 assert ctypes.CDLL(None).setns(os.open("/run/netns/client", os.O_RDONLY), 0) == 0
 cores = [connect(port) for port in PORTS]
-of_cores = [int(ask(core, "INFO server").split("ringmaster_cpu:")[1].split()[0]) for core in cores]
+of_cores = [int(core.info("server")["ringmaster_cpu"]) for core in cores]
 
 share, homes = trial("from both CPUs in turn", of_cores)
 at_home = sum(number % 2 == core for core, numbers in enumerate(homes) for number in numbers)
