@@ -24,7 +24,7 @@ def run(options):
     victim = nodes[0]
     slot = next(int(line.split()[8].split(b"-")[0]) for line in victim.client.call("CLUSTER", "NODES").splitlines() if b"myself" in line)
     key = next(f"key:{i}" for i in range(10**6) if nodes[1].client.call("CLUSTER", "KEYSLOT", f"key:{i}") == slot)
-    wait_until("it has a replica that follows", lambda: victim.client.info("replication").get("connected_slaves") == "1")
+    wait_until("it has a replica that follows", lambda: b"state=online" in victim.client.call("INFO", "replication"))
     time.sleep(options.timeout / 1000 / 2)
     os.kill(victim.pid, signal.SIGSTOP if options.pause else signal.SIGKILL)
     begun = time.monotonic()
