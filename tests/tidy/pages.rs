@@ -133,3 +133,26 @@ fn paths_of_the_architecture_page_exist() {
         assert!(exists, "ARCHITECTURE.md names {path}, which does not exist");
     }
 }
+
+/// Whole rows are compared, so that a figure cannot be taken from another benchmark.
+#[test]
+fn figures_of_the_readme_are_those_of_the_performance_page() {
+    let (readme, page) = (read(&root().join("README.md")), read(&root().join("node/docs/performance.md")));
+    let table = readme.lines().skip_while(|line| !line.starts_with("| Benchmark"));
+    let rows: Vec<&str> = table.take_while(|line| line.starts_with('|')).skip(2).collect();
+    assert!(!rows.is_empty(), "README.md has no table of benchmarks");
+    for row in rows {
+        let times = page.lines().filter(|line| *line == row).count();
+        assert_eq!(times, 1, "performance.md should have this row of README.md once: {row}");
+    }
+}
+
+#[test]
+fn programs_of_the_performance_page_exist() {
+    let page = read(&root().join("node/docs/performance.md"));
+    let programs: Vec<&str> = page.split([' ', '\n', '`']).filter(|word| word.ends_with(".py")).collect();
+    assert!(!programs.is_empty(), "the page names programs");
+    for program in programs {
+        assert!(root().join(program).exists(), "performance.md names {program}, which does not exist");
+    }
+}
