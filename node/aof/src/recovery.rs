@@ -8,12 +8,12 @@ use crate::history::{History, Place, Reach, Run};
 use crate::marks::{Anchor, Relation};
 
 /// The log of one core.
-#[derive(Debug, Default)]
-pub struct Member {
+#[derive(Debug)]
+pub struct Member<'a> {
     /// Its marks.
-    pub history: History,
+    pub history: &'a History,
     /// The node ID of the core.
-    pub node: String,
+    pub node: &'a str,
     /// The data of the process is incomplete without it.
     pub is_needed: bool,
     /// It had stopped getting the writes of its core, so that other logs may refer to positions beyond its end.
@@ -47,7 +47,7 @@ pub enum Mismatch {
 ///
 /// # Errors
 /// The logs do not belong together.
-pub fn recover(members: &[Member], trust: Trust) -> Result<Vec<Option<Place>>, Mismatch> {
+pub fn recover(members: &[Member<'_>], trust: Trust) -> Result<Vec<Option<Place>>, Mismatch> {
     let Some(id) = common_run(members)? else { return Ok(vec![None; members.len()]) };
     let runs: Vec<Option<&Run>> =
         (0..).zip(members).map(|(core, member)| member.run(core, Some(id))).collect();
@@ -87,7 +87,7 @@ pub fn recover(members: &[Member], trust: Trust) -> Result<Vec<Option<Place>>, M
     }
 }
 
-impl Member {
+impl Member<'_> {
     /// What this log has of the run `id`, as the log of `core`. `None` names what was written without marks.
     fn run(&self, core: u16, id: Option<u64>) -> Option<&Run> {
         let is_it = |run: &&Run| {
@@ -108,7 +108,7 @@ impl Member {
 }
 
 /// The last run that all needed logs have. `None` if they were written without marks.
-fn common_run(members: &[Member]) -> Result<Option<u64>, Mismatch> {
+fn common_run(members: &[Member<'_>]) -> Result<Option<u64>, Mismatch> {
     let needed = || (0..).zip(members).filter(|(_, member)| member.is_needed);
     let anchors =
         needed().flat_map(|(_, member)| member.history.runs.iter().rev().flat_map(|run| &run.anchor));
@@ -139,7 +139,7 @@ mod tests {
 
     /// Logs whose entries are separated by commas: a number of bytes, `RUN n` with an optional position, or a mark. The
     /// offset of an entry is its index.
-    fn members(logs: &[&str]) -> Vec<Member> {
+    fn members(logs: &[&str]) -> Vec<Member<'static>> {
         let member = |(core, log): (usize, &&str)| {
             let mut history = History::new(true);
             for (offset, entry) in (0..).zip(log.split(',').map(str::trim).filter(|entry| !entry.is_empty()))
@@ -158,7 +158,7 @@ mod tests {
                     }
                 }
             }
-            Member { history, node: "node".to_owned(), is_needed: true, is_outdated: false }
+            Member { history: Box::leak(history.into()), node: "node", is_needed: true, is_outdated: false }
         };
         logs.iter().enumerate().map(member).collect()
     }
@@ -257,7 +257,7 @@ mod tests {
             );
         }
         let mut foreign = members(&["RUN 1, 1", "RUN 2, 1"]);
-        foreign[1].node = "another".to_owned();
+        foreign[1].node = "another";
         assert!(matches!(recover(&foreign, KILL), Err(Mismatch::OtherRun { core: 1, .. })));
     }
 

@@ -14,6 +14,7 @@ use std::{fs, io};
 use base::NodeId;
 use cluster::Cluster;
 use config::{Config, Cores, Loaded, reason};
+use recovery::{Plan, Source};
 use runtime::cpus::{self, Seat};
 use runtime::log::{notice, warning};
 use runtime::ring::{Api, ClientRing};
@@ -27,6 +28,7 @@ use crate::ingress::follow;
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
+use crate::process::folders::folder;
 use crate::process::listeners::Listeners;
 use crate::process::{
     CoreLocation, Process, descriptors, fatal, host, host_warnings, listen, open_log, ports, random_u64,
@@ -71,7 +73,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let locations = assign_cores(&config, count, placement.seats())?;
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&config, &mut clusters, &gone);
-    storage::recover_files(&config, &locations, &clusters)?;
+    let homes = Vec::from_iter(locations.iter().map(|location| folder(&config, location)));
+    let plan = storage::recover_files(&config, &homes, &clusters)?;
     // Only now, so that the files are not expected to hold slots that their cores did not have.
     let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
@@ -79,8 +82,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let explain = |failure| ports::explain(failure, &config, count);
     let listeners = Listeners::open(&config, count).map_err(explain)?;
     let shared = Arc::new(Shared::new(&config, count));
-    let setups = prepare_cores(&config, &shared, &locations, clusters).map_err(explain)?;
-    folders::unread::review(&config, &locations)?;
+    let setups = prepare_cores(&config, &shared, &locations, clusters, &plan).map_err(explain)?;
+    folders::unread::name_strays(&config, &homes, plan.imports);
     cluster_state::save_new_cores(
         &config,
         &locations,
@@ -147,6 +150,9 @@ struct CoreSetup {
     cluster: Cluster,
     mesh: Mesh<Message>,
     shared: Arc<Shared>,
+    /// What it loads, and whether an import follows.
+    source: Source,
+    imports: bool,
     /// Listeners for the cluster bus.
     bus: Vec<OwnedFd>,
     /// Listeners for the metrics port; only the first core has any.
@@ -159,6 +165,7 @@ fn prepare_cores(
     shared: &Arc<Shared>,
     locations: &[CoreLocation],
     clusters: Vec<Cluster>,
+    plan: &Plan,
 ) -> Result<Vec<CoreSetup>, String> {
     let meshes = mesh::connect_cores(locations.len());
     let mut setups = Vec::new();
@@ -175,7 +182,8 @@ fn prepare_cores(
             let options = listen::Options { bind: &config.ringmaster.metrics_bind, ..options };
             metrics = listen::listen_tcp(config.ringmaster.metrics_port, &options)?;
         }
-        setups.push(CoreSetup { cluster, mesh, shared: shared.clone(), bus, metrics });
+        let (source, imports) = (plan.sources[i], plan.imports);
+        setups.push(CoreSetup { cluster, mesh, shared: shared.clone(), source, imports, bus, metrics });
     }
     Ok(setups)
 }
@@ -250,7 +258,7 @@ fn core_main(
     core.borrow_mut().announce_siblings();
     core.borrow_mut().run_cluster_timers();
     executor::spawn_local(cron::run(core.clone()));
-    executor::spawn_local(load_and_serve(core.clone()));
+    executor::spawn_local(load_and_serve(core.clone(), setup.source, setup.imports));
     if index == 0 {
         executor::spawn_local(probes::feed_watchdog(core.clone()));
     }
@@ -265,23 +273,22 @@ fn core_main(
 }
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
-async fn load_and_serve(core: Rc<RefCell<Core>>) {
-    let loaded = storage::load_data(&core).await;
-    let (is_last, imports) = {
+async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) {
+    let is_current = storage::load_data(&core, source).await;
+    let is_last = {
         let core = &mut *core.borrow_mut();
         core.data
             .check_loaded_databases(&core.env, &core.cluster)
             .unwrap_or_else(|sentence| fatal(&sentence));
         core.update_recording();
-        let imports = folders::unfinished_import_mark(core.env.config(), core.env.process().cores()).exists();
-        if imports || awaits_functions(core, loaded.had_files) {
+        if imports || awaits_functions(core, source != Source::Nothing) {
             core.loading.begin(core.env.now_ms(), 0)
         } else {
             core.loading.end()
         }
         // A current AOF may hold writes that no replica has got.
         let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
-        if loaded.is_current {
+        if is_current {
             core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now);
         } else if !imports {
             core.cluster.snapshot_loaded(offset, now);
@@ -294,7 +301,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>) {
         }
         // The link to the master waited for this, because the files hold the replication offset to resume from.
         replication::reconnect(core);
-        (core.env.process().core_is_ready(), imports)
+        core.env.process().core_is_ready()
     };
     if is_last && imports {
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));

@@ -74,7 +74,7 @@ fn a_transaction_on_a_slot_whose_claim_is_not_saved_is_not_torn() {
 fn keys_stay_where_they_are_if_the_source_cannot_note_their_move() {
     let pair = Pair::start(&AOF);
     assert_eq!(pair.ask("SET a 0"), "+OK");
-    pair.obstruct(1, "nodes.conf.unsynced");
+    pair.obstruct(1, "nodes.conf.quick");
     pair.move_slot_of_a();
     wait_until("it fails", || pair.process.log().contains("Message: Errors writing the cluster config file"));
     assert_eq!(pair.core(1).line("GET a").text(), "0");

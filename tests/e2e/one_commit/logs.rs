@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kit::{Client, binary, copy_folder, free_ports, ringmaster, run, standalone_peer, wait_until};
+use kit::{Client, copy_folder, free_ports, ringmaster, run, standalone_peer, wait_until};
 
 use super::{Pair, assert_names};
 
@@ -123,11 +123,7 @@ fn a_flipped_bit_in_the_last_write_is_named_by_the_server_and_the_tool() {
         fs::write(pair.log_path(1), pair.log(1).replace(right, wrong)).unwrap();
         let names = ["appendonly.aof.1.incr.aof", &offset, "checksum"];
         assert_names(&pair.refusal(&[]), &names);
-        let repair = run(
-            binary("ringmaster-ctl").to_str().unwrap(),
-            &["repair", pair.process.folder.to_str().unwrap(), "--yes"],
-        );
-        assert_names(&format!("{repair:?}"), &names);
+        assert_names(&pair.ctl(&["repair", "--yes"]).unwrap(), &names);
         pair.restart(&[]);
         assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
     }
@@ -257,18 +253,6 @@ fn redis_and_valkey_load_the_aof_of_a_core() {
         peer.restart(&["--appendonly", "yes"]).unwrap();
         wait_until(variable, || Client::connect(peer.port).line("MGET a d").to_string() == r#"*["3", "3"]"#);
     }
-}
-
-#[test]
-fn a_start_is_refused_if_only_some_cores_have_their_first_aof() {
-    let mut pair = Pair::start(&[]);
-    pair.ask("MSET {a}1 1 {a}2 2");
-    pair.ask("CONFIG SET rdb-key-save-delay 1000000000 appendonly yes");
-    wait_until("the first core has its AOF", || pair.process.info("aof_rewrites") == "1");
-    pair.process.kill();
-    assert_names(&pair.refusal(&["--appendonly", "yes"]), &["Core 1", "is missing"]);
-    pair.restart(&[]);
-    assert_eq!(pair.files(1, "temp-"), Vec::<PathBuf>::new());
 }
 
 #[test]

@@ -2,13 +2,14 @@
 
 mod claims;
 mod logs;
+mod recovery;
 mod snapshots;
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit::{Client, Process, free_ports, ringmaster, wait_until};
+use kit::{Client, Process, binary, free_ports, ringmaster, run, wait_until};
 
 /// A process of two cores with an ingress. The first core has the keys `b` and `c`, the second `a` and `d`.
 struct Pair {
@@ -50,9 +51,19 @@ impl Pair {
         self.wait_until_up();
     }
 
-    /// The message of a start that must be refused, and must change no data file.
+    /// The output of `ringmaster-ctl` for the data directory, as an error if it fails.
+    fn ctl(&self, words: &[&str]) -> Result<String, String> {
+        let output = run(
+            binary("ringmaster-ctl").to_str().unwrap(),
+            &[words, &[self.process.folder.to_str().unwrap()]].concat(),
+        );
+        if output.status.success() { Ok(format!("{output:?}")) } else { Err(format!("{output:?}")) }
+    }
+
+    /// The message of a start that must be refused, and must change no data file. With the usual options, a check fails too.
     fn refusal(&mut self, more: &[&str]) -> String {
         let before = data_files(&self.process.folder);
+        assert!(!more.is_empty() || self.ctl(&["check"]).is_err());
         // It may answer PING before a core has come to the damage.
         if self.process.restart(more).is_ok() {
             assert!(!self.process.wait_for_end());

@@ -11,7 +11,7 @@ use config::durable;
 use rdb::file::SAVED_SLOTS;
 use rdb::format::Family;
 
-use super::{beginning, logs};
+use super::{beginning, manifest_in};
 use crate::Result;
 use crate::console::counted;
 use crate::snapshot::{self, Output, failed};
@@ -82,7 +82,7 @@ fn salvage(path: &Path, new: &File) -> Result<()> {
 /// rewrite or full synchronization.
 fn keep(path: &Path) -> io::Result<PathBuf> {
     let path = path.canonicalize()?;
-    let folder = path.parent().filter(|folder| logs::manifest_in(folder).is_some());
+    let folder = path.parent().filter(|folder| manifest_in(folder).is_some());
     let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
     let mut names = (now..).map(|time| folder.unwrap_or(&path).with_added_extension(format!("kept-{time}")));
     let kept = names.find(|name| !name.exists()).expect("the numbers do not end");

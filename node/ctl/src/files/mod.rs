@@ -2,10 +2,10 @@
 //!
 //! Both make the same examination. It lists faults, and the changes that would mend them.
 //!
-//! - `logs`: the AOFs of all cores, which must end at one state.
+//! - `directory`: whether the files of all cores are of one state.
 //! - `mend`: the changes.
 
-mod logs;
+mod directory;
 mod mend;
 
 use std::fs::{self, File};
@@ -14,13 +14,13 @@ use std::path::{Path, PathBuf};
 
 use cluster::{Cluster, Random};
 use mend::Change;
-use rdb::file::SAVED_SLOTS;
+use recovery::{Tail, entries, name_of, quick};
 
 use crate::Result;
 use crate::backup::Backup;
 use crate::cli::Consent;
 use crate::console::{self, counted, some_of};
-use crate::snapshot::{self, Flaw, Summary, failed};
+use crate::snapshot::{self, Flaw, STEP_BYTES, Summary, failed};
 use crate::survey::Line;
 
 /// The result of an examination.
@@ -30,6 +30,10 @@ struct Findings {
     faults: Vec<String>,
     /// What is wrong beyond repair.
     losses: Vec<String>,
+    /// What is wrong with files that a start from the AOF does not need.
+    remarks: Vec<String>,
+    /// This program holds the locks of the server.
+    is_stopped: bool,
     changes: Vec<Change>,
     /// The addresses of the other nodes in the shards of these files.
     copies: Vec<String>,
@@ -44,7 +48,8 @@ pub fn check(path: &Path) -> Result<u8> {
         say!("OK: the backup is complete, with {}.", counted(backup.summary.keys, "key"));
         return Ok(0);
     }
-    let findings = examine(path, None)?;
+    let mut findings = examine(path, None, false)?;
+    findings.losses.append(&mut findings.remarks);
     findings.faults.iter().chain(&findings.losses).for_each(|fault| say!("DAMAGED: {fault}"));
     match (&findings.faults[..], &findings.losses[..]) {
         ([], []) => say!("OK: {} without damage.", counted(findings.files, "file")),
@@ -64,7 +69,7 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
         );
     }
     let _locks = lock(path)?;
-    let Findings { faults, losses, changes, copies, .. } = examine(path, to)?;
+    let Findings { faults, losses, changes, copies, .. } = examine(path, to, true)?;
     if !losses.is_empty() {
         return Err(format!("{}\nNothing was changed.", losses.join("\n")));
     }
@@ -99,43 +104,29 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
     Ok(())
 }
 
-fn name_of(path: &Path) -> String {
-    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// What `folder` has, ordered by name.
-fn entries(folder: &Path) -> Result<Vec<PathBuf>> {
-    let mut paths =
-        Vec::from_iter(fs::read_dir(folder).map_err(failed(folder))?.flatten().map(|entry| entry.path()));
-    paths.sort();
-    Ok(paths)
-}
-
 /// The folders of the cores in a data directory. That is the directory itself if there is one core.
-fn homes(folder: &Path) -> Result<Vec<PathBuf>> {
+fn homes(folder: &Path) -> Vec<PathBuf> {
     let port = |path: &PathBuf| name_of(path).parse::<u16>().ok();
-    let is_home = |path: &PathBuf| {
-        port(path).is_some()
-            && entries(path).is_ok_and(|it| it.iter().any(|it| !name_of(it).ends_with(".lock")))
-    };
-    let mut homes = Vec::from_iter(entries(folder)?.into_iter().filter(is_home));
+    let is_home =
+        |path: &PathBuf| port(path).is_some() && entries(path).any(|it| !name_of(&it).ends_with(".lock"));
+    let mut homes = Vec::from_iter(entries(folder).filter(is_home));
     homes.sort_by_key(port);
     // After a change to one core, its former folder may remain.
-    let has_state = |folder: &Path| entries(folder).is_ok_and(|it| it.iter().any(|path| is_state(path)));
+    let has_state = |folder: &Path| entries(folder).any(|path| is_state(&path));
     let has_moved = has_state(folder) && !homes.iter().any(|home| has_state(home));
-    Ok(if homes.is_empty() || has_moved { vec![folder.to_owned()] } else { homes })
+    if homes.is_empty() || has_moved { vec![folder.to_owned()] } else { homes }
 }
 
 /// Takes the locks that a server holds while it uses `path`.
 fn lock(path: &Path) -> Result<Vec<File>> {
     let path = path.canonicalize().map_err(failed(path))?;
-    let below = if path.is_dir() { homes(&path)? } else { Vec::new() };
+    let below = if path.is_dir() { homes(&path) } else { Vec::new() };
     let folders = path
         .ancestors()
         .skip(1)
         .take(if path.is_dir() { 1 } else { 2 })
         .chain(below.iter().map(PathBuf::as_path));
-    let files = folders.flat_map(|folder| entries(folder).unwrap_or_default());
+    let files = folders.flat_map(entries);
     let lock = |path: PathBuf| {
         let file = File::open(&path).map_err(failed(&path))?;
         match file.try_lock() {
@@ -177,13 +168,28 @@ fn is_snapshot(path: &Path) -> bool {
     !name.contains(".kept-") && (name.ends_with(".rdb") || name.contains(".rdb.moved-"))
 }
 
-fn examine(path: &Path, to: Option<u64>) -> Result<Findings> {
-    let mut findings = Findings::default();
-    let is_folder = fs::metadata(path).map_err(failed(path))?.is_dir();
-    let manifest =
-        if is_folder { logs::manifest_in(path) } else { logs::is_manifest(path).then(|| path.to_owned()) };
-    if manifest.is_some() {
-        logs::examine(&[logs::Source { manifest, has_slots: true }], false, to, &mut findings)?;
+/// The RDB files of several cores have a manifest too.
+fn is_manifest(path: &Path) -> bool {
+    name_of(path)
+        .strip_suffix(".manifest")
+        .is_some_and(|name| !name.ends_with(".rdb") && !name.starts_with("temp-"))
+        && !beginning(path).starts_with(b"core ")
+}
+
+fn manifest_in(folder: &Path) -> Option<PathBuf> {
+    entries(folder).find(|path| is_manifest(path))
+}
+
+fn new_state() -> Cluster {
+    Cluster::new(cluster::Config::default(), Random::from_number(1), 0)
+}
+
+fn examine(path: &Path, to: Option<u64>, is_stopped: bool) -> Result<Findings> {
+    let mut findings = Findings { is_stopped, ..Findings::default() };
+    let is_folder = File::open(path).map(|_| path.is_dir()).map_err(failed(path))?;
+    let manifest = if is_folder { manifest_in(path) } else { is_manifest(path).then(|| path.to_owned()) };
+    if let Some(manifest) = manifest {
+        findings.add_aof(manifest, to)?;
     } else if is_folder {
         findings.add_directory(path, to)?;
     } else if to.is_some() {
@@ -200,94 +206,26 @@ fn examine(path: &Path, to: Option<u64>) -> Result<Findings> {
 }
 
 impl Findings {
-    fn add_directory(&mut self, folder: &Path, to: Option<u64>) -> Result<()> {
-        let (mut sources, mut saves) = (Vec::new(), Vec::new());
-        let (homes, mut witness) = (homes(folder)?, None);
-        let is_process = homes != [folder];
-        for home in homes {
-            let mut source = logs::Source { manifest: None, has_slots: false };
-            for path in entries(&home)? {
-                let name = name_of(&path);
-                if path.is_dir() && !name.contains(".kept-") {
-                    let manifest = logs::manifest_in(&path);
-                    let is_log =
-                        |file: &PathBuf| name_of(file).ends_with(".incr.aof") && !beginning(file).is_empty();
-                    if manifest.is_none() && entries(&path).is_ok_and(|files| files.iter().any(is_log)) {
-                        self.losses
-                            .push(format!("The manifest of the AOF in {} is missing.", path.display()));
-                    }
-                    source.manifest = source.manifest.or(manifest);
-                } else if name.ends_with(".rdb.manifest") {
-                    witness = Some(path);
-                } else if is_state(&path) {
-                    source.has_slots = self.add_state(&path)?;
-                } else if name.starts_with("temp-") {
-                    // A start completes a save whose last files were not renamed yet.
-                    saves.extend(
-                        snapshot::summarize(&path)
-                            .ok()
-                            .and_then(|mut it| it.aux.remove(SAVED_SLOTS))
-                            .map(|it| (None, it)),
-                    );
-                } else if is_snapshot(&path) || name.ends_with(".aof") {
-                    let save = self.add_file(&path, true)?.aux.remove(SAVED_SLOTS);
-                    saves.push((Some(path), save.unwrap_or_default()));
-                }
-            }
-            sources.push(source);
-        }
-        if sources.iter().all(|source| source.manifest.is_none()) && is_process {
-            if let Some(witness) = witness.filter(|_| saves.is_empty()) {
-                self.losses.push(format!("The RDB files that {} lists are missing.", witness.display()));
-            }
-            self.add_saves(&saves);
-        }
-        logs::examine(&sources, is_process, to, self)
-    }
-
-    /// Checks that all files of the last save are there. Each has its stamp first, and then those of the others after `+`.
-    fn add_saves(&mut self, saves: &[(Option<PathBuf>, String)]) {
-        let stamp = |text: &str| text.split(' ').next().and_then(|word| word.parse::<u64>().ok());
-        let newest = saves
-            .iter()
-            .filter(|(path, text)| path.is_some() && text.contains('+'))
-            .max_by_key(|it| stamp(&it.1));
-        // A file without a stamp was put there on purpose.
-        let Some((Some(witness), list)) = newest.filter(|_| saves.iter().all(|(_, text)| !text.is_empty()))
-        else {
-            return;
-        };
-        for (core, needed) in list.split(" +").skip(1).map(stamp).enumerate() {
-            if needed != Some(0) && saves.iter().all(|(_, text)| stamp(text) != needed) {
-                self.losses.push(format!(
-                    "The RDB file of core {core} is missing, or of another save than {}.",
-                    witness.display()
-                ));
-            }
-        }
-    }
-
-    /// Reads a cluster configuration file. Returns whether its node has slots.
-    fn add_state(&mut self, path: &Path) -> Result<bool> {
+    /// Reads a cluster configuration file, with the changes that a crash has left beside it.
+    fn add_state(&mut self, path: &Path) -> Result<Cluster> {
         self.files += 1;
-        let text = fs::read(path).map_err(failed(path))?;
+        // A running server may remove the changes at any time.
+        let text = match quick::newest(path).ok().flatten() {
+            Some((text, _)) => text,
+            None => config::read_text(path).map_err(|e| format!("{}: {e}.", path.display()))?,
+        };
         // A server takes an empty file for none.
         if text.is_empty() {
-            return Ok(false);
+            return Ok(new_state());
         }
-        let state = Cluster::load(
-            &String::from_utf8_lossy(&text),
-            cluster::Config::default(),
-            Random::from_number(1),
-            0,
-        );
+        let state = Cluster::load(&text, cluster::Config::default(), Random::from_number(1), 0);
         let state = state.inspect_err(|e| self.losses.push(format!("{}: {e}", path.display())));
-        let lines = Line::parse_all(&String::from_utf8_lossy(&text));
+        let lines = Line::parse_all(&text);
         let head = |line: &Line| line.master.clone().unwrap_or_else(|| line.id.clone());
         let own = lines.iter().find(|line| line.is_myself).map(head);
         let copies = lines.iter().filter(|line| !line.is_myself && Some(head(line)) == own);
         self.copies.extend(copies.map(|line| line.address.to_string()));
-        Ok(state.is_ok_and(|state| !state.myself().slots.is_empty()))
+        Ok(state.unwrap_or_else(|_| new_state()))
     }
 
     /// Reads an RDB file or an AOF, which may begin with a snapshot. It `may_shrink` if no other file depends on it.
@@ -309,11 +247,13 @@ impl Findings {
             None if is_snapshot(path) => return Ok(summary),
             None => {
                 let mut time = None;
-                let end = logs::scan(path, summary.length, |item| {
+                let file = File::open(path).map_err(failed(path))?;
+                let end = aof::scan(file, summary.length..u64::MAX, STEP_BYTES, |item| {
                     if let aof::Item::Annotation { line, .. } = item {
                         time = time.or(aof::parse_timestamp(line));
                     }
-                })?;
+                })
+                .map_err(failed(path))?;
                 time.into_iter()
                     .for_each(|time| _ = summary.aux.entry("ctime".to_owned()).or_insert(time.to_string()));
                 if end.valid == size {
@@ -322,7 +262,7 @@ impl Findings {
                 // Otherwise it may be any kind of file.
                 let change = Some(Change::Cut { path: path.to_owned(), length: end.valid, size })
                     .filter(|_| end.valid > 0 || end.bad_checksum.is_some());
-                (logs::describe_end(path, end, size), change)
+                (Tail { path: path.to_owned(), end, size, is_last: true }.summary(), change)
             }
         };
         match change.filter(|_| may_shrink) {

@@ -3,8 +3,7 @@
 //! - `route`: decides whether a command runs on this node, and builds all redirections.
 //! - `bus`: the links to other nodes. `access`: who may use them.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
-//! - `unsynced_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
-//! - `quick_file`: saves the state with one fsync in place of two, while slots are moved one by one.
+//! - `quick_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
 //! - `seeds`: meets the nodes in `cluster-seeds`.
 //! - `maintenance`: tells clients of failovers and slot moves.
 //! - `handlers`: the CLUSTER command. `slots_reply` caches the reply to CLUSTER SLOTS.
@@ -21,13 +20,12 @@ pub mod info;
 pub mod maintenance;
 pub mod nodes_file;
 pub mod nodes_file_state;
-mod quick_file;
+pub mod quick_file;
 mod seeds;
 mod slots_reply;
 pub mod standalone;
 #[cfg(test)]
 mod tests;
-pub mod unsynced_file;
 
 pub use bus::connect_link;
 pub use seeds::meet_seeds;

@@ -5,8 +5,8 @@
 //!
 //! The file is replaced atomically: write a new file, fsync it, rename it, fsync the folder. Both fsyncs run on the
 //! core's io_uring. One save runs at a time, and changes made meanwhile go into the next one. SETSLOT commits to
-//! nothing, so its change is written at once to `unsynced_file`, and saved later together with others. The
-//! saves that a resharding does wait for go to `quick_file`.
+//! nothing, so its change is written at once to `quick_file`, and saved later together with others. The
+//! saves that a resharding does wait for go there too.
 //!
 //! If a write fails, it is retried at every tick, and messages that wait for it keep waiting. Redis exits then,
 //! because a node must not announce what it may forget. This node keeps serving clients but sends nothing on the bus,
@@ -25,7 +25,7 @@ use runtime::log::warning;
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
 use crate::cluster_node::nodes_file_state::{HeldMessage, Synced};
-use crate::cluster_node::{ClusterNode, quick_file, unsynced_file};
+use crate::cluster_node::{ClusterNode, quick_file};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -91,7 +91,7 @@ fn write_nodes_conf(core: &mut Core, write: Write) {
         return probe::mark(Mark::ClusterStateIsSavedQuickly);
     }
     match Replacement::write(&file, content.as_bytes()) {
-        Ok(new) => core.node.nodes_file.begin_sync(new, unsynced_file::checksum(content.as_bytes())),
+        Ok(new) => core.node.nodes_file.begin_sync(new, recovery::quick::checksum(content.as_bytes())),
         Err(e) => core.node.failed_save(&mut core.clients, &e),
     }
 }
@@ -153,7 +153,6 @@ pub fn finish_nodes_conf(core: &mut Core) {
     if core.node.nodes_file.abandon_save() {
         match write_atomically(&nodes_conf_path(&core.env), core.cluster.nodes_conf().as_bytes()) {
             Ok(()) => {
-                unsynced_file::remove(&nodes_conf_path(&core.env));
                 quick_file::remove(&nodes_conf_path(&core.env));
             }
             Err(e) => warning!("Could not write the cluster configuration file: {}", reason(&e)),

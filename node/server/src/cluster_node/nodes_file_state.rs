@@ -15,12 +15,13 @@ use bytes::Bytes;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
 use config::durable::{Replacement, write_atomically};
 use config::{Config, reason};
+use recovery::quick;
 use runtime::log::warning;
 use runtime::ring::{ClientRing, Op, Token};
 
 use crate::client::held_replies::{HeldReplies, Source};
-use crate::cluster_node::quick_file::{self, QuickFile};
-use crate::cluster_node::{ClusterNode, unsynced_file};
+use crate::cluster_node::ClusterNode;
+use crate::cluster_node::quick_file::{QuickFile, QuickSaves};
 use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::{CoreLocation, folders};
@@ -54,8 +55,9 @@ pub struct NodesFile {
     last_number: u64,
     /// Whether the last command that changed the cluster is SETSLOT, and `nodes.conf` was not replaced since.
     is_resharding: bool,
-    /// The file that takes the saves during a resharding, unless it is being synced.
-    quick: Option<QuickFile>,
+    quick_file: QuickFile,
+    /// The part of it that takes the saves during a resharding, unless it is being synced.
+    quick: Option<QuickSaves>,
 }
 
 /// What to fsync next: the new file, then its folder.
@@ -65,7 +67,7 @@ enum FsyncStep {
     /// The folder, which makes the replacement durable.
     Folder(File),
     /// The only step of a save that leaves `nodes.conf` as it is.
-    Quick(QuickFile),
+    Quick(QuickSaves),
 }
 
 /// What an fsync has achieved.
@@ -121,10 +123,11 @@ impl NodesFile {
 
     /// Writes `state` beside `nodes_conf`, without fsync.
     pub(super) fn write_unsynced(&mut self, nodes_conf: &Path, state: &str) -> io::Result<()> {
-        let present = *self.identity.get_or_insert_with(|| unsynced_file::identity(nodes_conf));
+        let present =
+            *self.identity.get_or_insert_with(|| quick::names_of(nodes_conf).unwrap_or_default()[0]);
         let coming = if let Some(FsyncStep::Content(_, checksum)) = self.step { checksum } else { present };
         self.last_number += 1;
-        unsynced_file::write(nodes_conf, [present, coming], self.last_number, state)
+        self.quick_file.write(nodes_conf, quick::encode([present, coming], self.last_number, state))
     }
 
     /// During a resharding, starts to save `state` beside `nodes_conf`. Returns false if that file must be replaced.
@@ -144,16 +147,13 @@ impl NodesFile {
         self.barrier.save(Save::Soon);
     }
 
-    /// Renews the files beside `nodes_conf`, which now has this `checksum`. The fsync of the folder, which comes next,
+    /// Renews the file beside `nodes_conf`, which now has this `checksum`. The fsync of the folder, which comes next,
     /// covers that too.
     pub(super) fn renew_side_files(&mut self, nodes_conf: &Path, checksum: u64) {
-        if !self.barrier.has_newer_write() {
-            unsynced_file::remove(nodes_conf);
-        }
-        quick_file::remove(nodes_conf);
-        if mem::take(&mut self.is_resharding) {
-            // Without it, saves only take longer.
-            self.quick = QuickFile::create(nodes_conf, checksum).ok();
+        let checksum = mem::take(&mut self.is_resharding).then_some(checksum);
+        // If that fails, saves only take longer.
+        self.quick = self.quick_file.renew(nodes_conf, self.barrier.has_newer_write(), checksum);
+        if checksum.is_some() {
             self.replace_soon();
         }
     }

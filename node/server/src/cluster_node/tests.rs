@@ -5,7 +5,7 @@ use std::fs;
 use base::{Slot, key_slot};
 use cluster::{ClientTransport, Owner};
 
-use super::unsynced_file;
+use super::quick_file;
 use crate::cluster_node::maintenance::notify::notify_of_slot_moves;
 use crate::cluster_node::nodes_file::{save_nodes_conf, sync_nodes_conf, synced_nodes_conf};
 use crate::core::Core;
@@ -155,8 +155,9 @@ fn a_resharding_is_saved_with_one_fsync_and_reaches_nodes_conf_at_the_next_tick(
     assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
     assert_eq!([3, 4].map(|slot| save_after(core, &assign(slot))), [1, 1]);
     // A power failure.
-    unsynced_file::remove(&file);
-    unsynced_file::recover(&file).unwrap();
+    let quick = fs::File::options().write(true).open(file.with_added_extension("quick"));
+    quick.unwrap().set_len(2 * recovery::quick::BLOCK as u64).unwrap();
+    quick_file::recover(&file).unwrap();
     assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
     assert_eq!(save_after(core, "CLUSTER DELSLOTS 1"), 2);
     assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 1);
@@ -175,6 +176,6 @@ fn a_change_that_waits_for_its_fsync_outlives_a_kill() {
         save_nodes_conf(core, cluster::Save::Durable);
     }
     let file = folder.0.join("nodes.conf");
-    unsynced_file::recover(&file).unwrap();
+    quick_file::recover(&file).unwrap();
     assert_eq!(fs::read_to_string(&file).unwrap(), core.cluster.nodes_conf());
 }

@@ -17,7 +17,9 @@ impl Aof {
     fn add_aof(&self, fields: &mut Fields) {
         let (rewrites, writer) = (self.rewrites(), self.writer());
         fields.first("aof_enabled", self.state() != AofState::Off);
-        fields.max("aof_rewrite_in_progress", rewrites.running_s().is_some());
+        // Operators wait for this field before they rely on a new AOF.
+        let awaits_siblings = self.state() == AofState::On && !self.is_in_force();
+        fields.max("aof_rewrite_in_progress", rewrites.is_running() || awaits_siblings);
         fields.max("aof_rewrite_scheduled", rewrites.is_scheduled());
         fields.max("aof_last_rewrite_time_sec", seconds(rewrites.results().last_took_s));
         fields.max("aof_current_rewrite_time_sec", seconds(rewrites.running_s()));

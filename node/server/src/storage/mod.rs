@@ -1,18 +1,14 @@
 //! Storage: the data folder, snapshots, the append-only file (AOF), and loading them.
 //!
-//! - `folders`: the folder of each core, and what a start does with the files that it finds.
+//! - `folders`: the folder of each core, and a start with another number of cores.
 //! - `snapshots`: produces a snapshot of the keys while commands change them, for a file or a replica.
 //! - `staged_load`, `load_options`, `load_progress`: loads a snapshot into a separate keyspace, and reports the progress.
 //! - `rdb`: RDB files. [`Saves`] is their state on a core.
 //! - `aof`: the append-only file, [`Aof`].
 //! - `streams`: opens large files on the storage threads.
-//! - `recovery`: at a start, makes sure that the files of all cores are of one state.
+//! - `recovery`: at a start, carries out the plan that makes the files of all cores of one state.
 //! - `startup`: loads the data of a core at a start.
 //! - `handlers`, `debug`, `info`: the commands and the INFO fields.
-//!
-//! Storage borrows the keys, the function libraries and the cluster state. Its hosts ask higher subjects for the
-//! replication position, the slots that migrations are copying, and whether a shutdown has saved already:
-//! [`SaveHost`], [`GatherHost`] and [`StartupHost`].
 
 pub mod aof;
 pub mod debug;
@@ -30,9 +26,9 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
+pub use self::recovery::recover_files;
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{LOADING, LoadState, Loading, shows_old_data};
-pub use recovery::recover_files;
 pub use snapshots::{
     begin_snapshot, begin_snapshot_for, begin_snapshot_part, end_snapshot, pull_snapshot, reach_boundary,
     slots_where, snapshot_file,

@@ -1,107 +1,124 @@
-//! At a start, before any core runs: makes sure that the files which the cores will load are of one state, and removes
-//! what an interrupted save or rewrite has left.
+//! At a start, before any core runs: carries out the plan for the data files. The rules are in `recovery::plan`.
 
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
+use std::{fs, io};
 
+use base::probe::{self, Mark};
 use cluster::Cluster;
-use config::{Config, MismatchedFiles};
+use config::{Config, MismatchedFiles, durable, reason};
+use recovery::{Cut, DataFiles, Directory, Home, Log, Plan, Refusal, Source, Step};
 use runtime::allocator::uncounted;
 use runtime::log::{notice, warning};
 
-use crate::process::CoreLocation;
-use crate::process::folders::folder;
-use crate::storage::aof::recovery::Expected;
-use crate::storage::folders::{DataFiles, unfinished_import_mark};
-use crate::storage::rdb::dumps::Holding;
-use crate::storage::rdb::files::TEMPORARY;
-use crate::storage::{aof, rdb};
+use crate::storage::aof::{replacement, tail};
+use crate::storage::folders::rename;
+use crate::storage::folders::unread::{keep, set_aside, set_parts_aside};
 
-/// Call it when the folders are locked. `clusters` are the states of the cores.
+/// Makes the files in the `folders` of the cores with these `states` ready to be loaded. Returns the plan that it has followed.
 ///
 /// # Errors
-/// The files do not belong together, or are damaged. The message names the core and the file, and says what can be done.
-pub fn recover_files(config: &Config, cores: &[CoreLocation], clusters: &[Cluster]) -> Result<(), String> {
-    let homes: Vec<PathBuf> = cores.iter().map(|core| folder(config, core)).collect();
-    if cores.len() > 1 {
-        aof::replacement::recover(config, &homes)?;
-        let (root, imports) =
-            (Path::new(&config.general.dir), unfinished_import_mark(config, cores).exists());
-        if imports && (config.persistence.appendonly || !DataFiles::of(config, root).dump.exists()) {
-            aof::recovery::verify(config, root)?;
-        }
-        // Threads allocate what this one frees.
-        uncounted(|| match_cores(config, &homes, clusters, imports))?;
-    } else if config.persistence.appendonly {
-        aof::recovery::verify(config, &homes[0])?;
-    }
-    for (home, cluster) in homes.iter().zip(clusters) {
-        // Other processes may share the folder of a single core.
-        let own = if cores.len() > 1 { String::new() } else { cluster.my_id().to_string() };
-        remove_files(home, |name| {
-            name.starts_with(TEMPORARY)
-                && (name.ends_with(".rdb") || name.ends_with(".aof"))
-                && name.contains(&own)
-        });
-        remove_files(home, |name| {
-            name.starts_with(&format!("{}.manifest.", config.persistence.dbfilename))
-                && name.ends_with(".tmp")
-        });
-        let (prefix, folder) = (&config.persistence.appendfilename, DataFiles::of(config, home).aof_folder);
-        let is_own = |name: &str| {
-            name == format!("{TEMPORARY}{prefix}.incr")
-                || name.starts_with(&format!("{prefix}.manifest.")) && name.ends_with(".tmp")
-        };
-        remove_files(&folder, is_own);
-    }
-    Ok(())
-}
-
-/// An import that `begins_again` replaces whatever the cores load.
-fn match_cores(
-    config: &Config,
-    homes: &[PathBuf],
-    clusters: &[Cluster],
-    begins_again: bool,
-) -> Result<(), String> {
-    let files: Vec<DataFiles> = homes.iter().map(|home| DataFiles::of(config, home)).collect();
-    let (appendonly, mode) = (config.persistence.appendonly, config.ringmaster.load_mismatched_files);
-    if mode != MismatchedFiles::No {
+/// A message that names the core and the file, and says what can be done. A refusal changes no file.
+pub fn recover_files(config: &Config, folders: &[PathBuf], states: &[Cluster]) -> Result<Plan, String> {
+    if folders.len() > 1 && config.ringmaster.load_mismatched_files != MismatchedFiles::No {
         warning!(
             "load-mismatched-files is set. Remove it after this start, or files that are damaged later are loaded too."
         );
     }
-    // A replica gets its data from its master.
-    let has_slots = |cluster: &Cluster| {
-        !begins_again
-            && cluster.myself().is_master()
-            && (!cluster.myself().slots.is_empty() || cluster.has_open_slots())
-    };
-    let loads_rdb = |files: &DataFiles| !appendonly || files.aof().is_none();
-    let is_restored = |files: &DataFiles| {
-        loads_rdb(files) && files.dump.exists() && Holding::of_file(&files.dump).is_none()
-    };
-    let needs_rdb = files.iter().zip(clusters).any(|(files, cluster)| loads_rdb(files) && has_slots(cluster));
-    let has_no_state = !begins_again
-        && clusters.iter().all(|cluster| cluster.nodes().count() == 1 && cluster.myself().slots.is_empty());
-    if appendonly {
-        let expected = homes.iter().zip(&files).zip(clusters).map(|((home, files), cluster)| Expected {
-            home: home.clone(),
-            node: cluster.my_id().to_string(),
-            is_needed: (has_slots(cluster) || has_no_state) && !is_restored(files),
-        });
-        aof::recovery::recover(config, &Vec::from_iter(expected))?;
+    // Threads allocate what this one frees.
+    let directory = uncounted(|| Directory::read(config, folders, states, None))?;
+    let plan = recovery::plan(&directory, config).map_err(refuse)?;
+    // Where no sibling depends on it, a torn end is left to the loader, which reports it as Redis does.
+    if let Some(log) = directory.imported.as_ref().filter(|log| log.is_corrupt()) {
+        cut_log(0, log, &plan.import_cut)?;
     }
-    if (needs_rdb || has_no_state && files.iter().any(loads_rdb)) && mode != MismatchedFiles::AsIs {
-        rdb::recovery::check(&Vec::from_iter(files.into_iter().map(|files| files.dump)), clusters)?;
+    for (core, (Home { log, .. }, cut)) in directory.homes.iter().zip(&plan.cuts).enumerate() {
+        if folders.len() > 1 || log.is_corrupt() {
+            cut_log(core, log, cut).map_err(|why| format!("Core {core}: {why}"))?;
+        }
+    }
+    for (core, step) in &plan.steps {
+        take_step(step, &directory.homes[*core], plan.sources[*core], &directory.homes[0].files)?;
+    }
+    uncounted(|| drop(directory));
+    Ok(plan)
+}
+
+/// Logs the details, and returns the message.
+pub(super) fn refuse(refusal: Refusal) -> String {
+    refusal.details.iter().for_each(|line| warning!("{line}"));
+    refusal.message
+}
+
+fn cut_log(core: usize, log: &Log, cut: &Cut) -> Result<(), String> {
+    cut.files.iter().try_for_each(|(path, length, _)| tail::cut(path, *length))?;
+    log.tail.iter().for_each(tail::report);
+    if cut.is_for_sibling {
+        probe::mark(Mark::AofIsCutForSibling);
+        warning!(
+            "The AOF of core {core} was truncated, because its last commands depend on ones that the AOF of another core lacks."
+        );
     }
     Ok(())
 }
 
-fn remove_files(folder: &Path, is_left_over: impl Fn(&str) -> bool) {
-    for file in fs::read_dir(folder).into_iter().flatten().flatten() {
-        if file.file_name().to_str().is_some_and(&is_left_over) && fs::remove_file(file.path()).is_ok() {
-            notice!("Removed the temporary file {}", file.path().display());
+fn take_step(step: &Step, home: &Home, source: Source, first: &DataFiles) -> Result<(), String> {
+    let files = &home.files;
+    let (dump, aof) = (files.dump.display(), home.aof().unwrap_or(&files.aof_folder));
+    let failed = |e: io::Error| {
+        format!("The files in {} cannot be changed: {}", files.dump.with_file_name("").display(), reason(&e))
+    };
+    match step {
+        Step::CompleteSave(path) => {
+            probe::mark(Mark::StartCompletesSave);
+            // The process that has replaced the manifest may have ended before it synced that.
+            durable::sync_folder_of(&first.dump).map_err(failed)?;
+            rename(path, &files.dump)?;
+            notice!("Completed the last save: {} is now {dump}", path.display());
         }
+        Step::Remove(path) => {
+            _ = fs::remove_file(path).map(|()| notice!("Removed the temporary file {}", path.display()))
+        }
+        Step::RemovePreviousAof => {
+            _ = replacement::remove_aof(files, &files.previous_aof()).map_err(failed)?
+        }
+        Step::RestorePreviousAof => {
+            if files.manifest.exists() {
+                set_aside(&files.aof_folder, "not all cores had completed their new AOF")?;
+            }
+            replacement::remove_aof(files, &files.aof_folder).map_err(failed)?;
+            rename(&files.previous_aof(), &files.aof_folder)?;
+        }
+        Step::MarkOutdated => {
+            let mark = files.manifest.with_extension("outdated");
+            fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)).map_err(failed)?;
+        }
+        Step::SetAofAside => set_aside(aof, "the AOFs of the cores are not of one moment")?,
+        Step::EndGoingBack => {
+            probe::mark(Mark::StartTakesBackFullSync);
+            warning!(
+                "The AOFs were not complete after the last full synchronization or CONFIG SET appendonly. Loading the files from before it."
+            );
+            files.set_unfinished(None).map_err(failed)?;
+        }
+        Step::SetPartsAside(parts) => set_parts_aside(files, parts)?,
+        Step::KeepDump => {
+            let (kept, aof) = (keep(&files.dump)?, aof.display());
+            files.note_replaceable();
+            match source {
+                Source::Aof => warning!(
+                    "{dump} is not read, as appendonly is yes, and may have data that {aof} lacks. It is kept as \
+                     {kept}. To load it instead, stop the server, move {aof} away, rename the kept file to {dump}, \
+                     and start again"
+                ),
+                _ => warning!("There is no append-only file yet, so {dump} is loaded. It is kept as {kept}"),
+            }
+        }
+        Step::KeepAof => {
+            let kept = keep(aof)?;
+            warning!("A rewrite would replace {}, so it is kept as {kept}", aof.display());
+        }
+        Step::Note(line) => notice!("{line}"),
+        Step::Warn(line) => warning!("{line}"),
     }
+    Ok(())
 }

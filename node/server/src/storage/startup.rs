@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use recovery::Source;
 use replication::Id;
 use runtime::executor;
 use store::DbIndex;
@@ -11,24 +12,14 @@ use crate::core::Core;
 use crate::process::fatal;
 use crate::storage::aof::load::load_aof;
 use crate::storage::aof::rewrite::{open_aof, request_aof_rewrite};
-use crate::storage::folders::DataFiles;
 use crate::storage::rdb::gather::{gather_slots, wait_for_siblings};
 use crate::storage::rdb::load::read_file;
 use crate::storage::{ExistingKeys, rdb_file};
 
-/// What a core has found at its start.
-pub struct Loaded {
-    /// It had an AOF or an RDB file.
-    pub had_files: bool,
-    /// It had an AOF that was getting its writes until the end.
-    pub is_current: bool,
-}
-
-/// Loads the AOF if it is on and there is one, and otherwise the RDB file. Ends the process if a file cannot be used.
-pub async fn load_data(core: &RefCell<Core>) -> Loaded {
-    let files = DataFiles::of(core.borrow().env.config(), &core.borrow().env.folder());
+/// Returns whether it has loaded an AOF that was getting its writes until the end. Ends the process if a file cannot be used.
+pub async fn load_data(core: &RefCell<Core>, source: Source) -> bool {
     let appendonly = core.borrow().env.config().persistence.appendonly;
-    let reads_aof = appendonly && files.aof().is_some();
+    let reads_aof = source == Source::Aof;
     // The rings of the cores come first: a storage thread needs locked memory too, but can do without.
     wait_for_siblings(core).await;
     if reads_aof {
@@ -42,7 +33,6 @@ pub async fn load_data(core: &RefCell<Core>) -> Loaded {
     if appendonly && open_aof(&mut core.borrow_mut()).is_err() {
         fatal("Can't open the append-only file. See the errors above.");
     }
-    let had_files = reads_aof || files.dump.exists();
     wait_for_siblings(core).await;
     core.borrow_mut().aof.note_evidence();
     if reads_aof && (gathered.has_new_keys || gathered.is_adopted) || core.borrow().aof.needs_rewrite() {
@@ -51,7 +41,7 @@ pub async fn load_data(core: &RefCell<Core>) -> Loaded {
     wait_for_siblings(core).await;
     gathered.leave_out_given_slots(&mut core.borrow_mut());
     let is_outdated = appendonly && core.borrow_mut().aof.check_outdated();
-    Loaded { had_files, is_current: reads_aof && !is_outdated }
+    reads_aof && !is_outdated
 }
 
 /// Writes the keys to the AOF. A failure is logged, and the file that they came from is kept.

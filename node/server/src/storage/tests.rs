@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base::key_slot;
 use config::Config;
+use recovery::dumps::Dump;
 
 use crate::core::Core;
 use crate::core::testing::TestFolder;
@@ -13,7 +14,6 @@ use crate::keyspace::snapshots::{OnFlush, Pull, SnapshotId, SnapshotOptions};
 use crate::storage::aof::commit::close_aof;
 use crate::storage::aof::load::reload_aof;
 use crate::storage::aof::rewrite::open_aof;
-use crate::storage::rdb::dumps::Dump;
 use crate::storage::rdb::load::reload_rdb_file;
 use crate::storage::rdb::ownership::{claim_of, resolve_claims};
 use crate::storage::snapshots::{end_snapshot, pull_snapshot};

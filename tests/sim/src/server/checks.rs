@@ -13,9 +13,9 @@ use resp::{NotResp, ParsedReply};
 
 use super::books::{Books, Effect, Outcome, Reading, Sent, Source, Stamp, Write};
 use super::connection::{Command, Node, Value};
-use super::history::{Aof, End, Ending, Files, History};
+use super::history::{End, Ending, Files, History};
 use super::setup::Setup;
-use super::tally::{AOF_HOLE, Exception, FIRST_AOFS, JUST_EXPIRED, OLD_TIME};
+use super::tally::{AOF_HOLE, Exception, JUST_EXPIRED, OLD_TIME};
 use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
@@ -426,15 +426,6 @@ pub fn aof_may_be_damaged(judge: &Judge<'_>, machine: usize) -> ! {
     judge.books.covered.borrow_mut().extend((0..judge.books.writes.len()).map(|number| (number, AOF_HOLE)));
     judge.count_writes();
     kernel::stop()
-}
-
-/// Checks a start that is refused because the files of the cores do not belong together.
-pub fn files_may_mismatch(history: &History, machine: usize) {
-    let is_switching =
-        |end: &End| end.machine == machine && matches!(end.files.aof, Aof::Switching | Aof::Starting);
-    require_or(STARTS_AND_EXITS, false, FIRST_AOFS.when(history.ends.iter().any(is_switching)), || {
-        format!("the files of machine {machine} do not belong together")
-    });
 }
 
 /// Checks the end of a process. It has an exit `code` unless it was killed.

@@ -12,7 +12,7 @@ use super::scripts::has_interrupted;
 use super::tally::{
     AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
     NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, PARTED, REPLICA_IN_MOVE,
-    SEVERAL_FAULTS, SOME_AOFS, SPLIT, STALE_READ, TWO_PARTS,
+    SEVERAL_FAULTS, SPLIT, STALE_READ, TWO_PARTS,
 };
 use super::topology::contains;
 
@@ -219,12 +219,7 @@ impl Judge<'_> {
         if write.outcome == Outcome::Refused || !write.has_two_keys() {
             return None;
         }
-        let is_switching = |end: &End| {
-            matches!(end.files.aof, Aof::Switching | Aof::Starting) && self.not_on_disk(end, write).is_some()
-        };
-        let crosses_slots = self.books.records[write.record].crosses_slots();
         (write.old_tear.or(SPLIT.when(write.is_split)).or(self.cut_script(write)))
-            .or(SOME_AOFS.when(crosses_slots && self.history.ends.iter().any(is_switching)))
             .or_else(|| self.may_span_cores(write).then(|| self.loss_of_one_part(write))?)
             .or_else(|| self.interruption(write).filter(|_| self.may_lose_either_part(write)))
     }
@@ -339,15 +334,12 @@ impl Judge<'_> {
 
     /// Why a read may not show the effect of a write that was acknowledged before it.
     pub fn absence(&self, reading: &Reading, write: &Write) -> Option<Exception> {
-        if let Source::Follower { machine, latest } = reading.source {
-            // Its start was refused then, and the operator has had it load whatever each core has.
-            let is_as_is = |end: &End| end.machine == machine && end.files.aof == Aof::Switching;
-            let as_is = self.history.ends.iter().any(is_as_is).then_some(AOF_SWITCH);
+        if let Source::Follower { latest, .. } = reading.source {
             let is_due =
                 write.is_applied_before(latest) || !reading.shown().any(|number| number == write.number);
             let first_part = self.interruption(write).filter(|_| !is_due);
             // That the master has it by now says nothing about a follower which is behind.
-            return self.loss(&write.as_first_sent()).or(as_is).or(first_part);
+            return self.loss(&write.as_first_sent()).or(first_part);
         }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;

@@ -52,8 +52,6 @@ pub struct Machine {
     /// A step is changing `min-replicas-to-write`, and since when the process has been bound by that.
     pub demands_replicas: Cell<bool>,
     pub refuses_since: Cell<Option<Stamp>>,
-    /// The next start takes the files as they are.
-    loads_as_is: Cell<bool>,
     restart: Cell<Option<Restart>>,
 }
 
@@ -79,7 +77,6 @@ impl Machine {
             disk_errors: Cell::new(0),
             demands_replicas: Cell::new(false),
             refuses_since: Cell::new(None),
-            loads_as_is: Cell::new(false),
             restart: Cell::new(None),
         }
     }
@@ -115,9 +112,6 @@ impl Machine {
         });
         let mut arguments = setup.arguments(self.index, cores, appendonly, self.follows.get());
         arguments.extend(["--dir", self.dir.get()].map(str::to_owned));
-        if self.loads_as_is.take() {
-            arguments.extend(["--load-mismatched-files", "as-is"].map(str::to_owned));
-        }
         let process = self.host.start(arguments);
         self.process.set(Some(process));
         self.refuses_since.set(None);
@@ -147,12 +141,6 @@ impl Machine {
             }
             if code == Some(1) && process.log().iter().any(|line| line.contains("Bad file format")) {
                 judge(world, |judge| checks::aof_may_be_damaged(judge, self.index));
-            }
-            if code == Some(1) && process.log().iter().any(|line| line.contains("set load-mismatched-files"))
-            {
-                checks::files_may_mismatch(&world.history.borrow(), self.index);
-                self.loads_as_is.set(true);
-                continue;
             }
             checks::exit_has_a_reason(self.index, code, asked.is_some(), self.files.get());
             let mut restart = asked.unwrap_or(Restart::after(Ending::Crash, USUAL_DOWNTIME));

@@ -67,7 +67,6 @@ exceptions! {
         FOREIGN_KEY: "a script fails on an undeclared key of another node",
         CORES_APART: "* the cores of a process are replicated and fail over separately",
         PARTED: "a process loses an unsaved write, one of whose slots has moved to another process",
-        SOME_AOFS: "* an end while only some cores have an AOF",
     }
     PIPELINES {
         OVERTAKEN: "* with ingress-parallel-scripts yes, a script does not wait for other slots",
@@ -80,7 +79,6 @@ exceptions! {
     }
     STARTS_AND_EXITS {
         AOF_HOLE: "a power cut after a failed fsync damages the AOF",
-        FIRST_AOFS: "* a start is refused because only some cores have their first AOF",
     }
 }
 

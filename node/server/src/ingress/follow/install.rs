@@ -5,7 +5,6 @@
 use std::sync::{Mutex, PoisonError};
 
 use commands::Origin;
-use config::reason;
 
 use crate::core::Core;
 use crate::ingress::import::takes_writes;
@@ -51,12 +50,7 @@ pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result
         });
         Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect::<Result<(), String>>()
     });
-    Some(match outcome {
-        Ok(installed) => installed.map_err(Ended::Unusable),
-        Err(e) => {
-            Err(Ended::Broken(format!("the old append-only files cannot be put aside: {}", reason(&e))))
-        }
-    })
+    Some(outcome.map_err(Ended::Unusable))
 }
 
 /// Replaces the keys and the functions of this core.

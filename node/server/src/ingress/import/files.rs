@@ -3,14 +3,15 @@
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
-use config::{Config, durable, reason};
+use config::{Config, reason};
+use recovery::DataFiles;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::ingress::import::feed::Feed;
 use crate::ingress::import::{apply, snapshot_loader};
+use crate::process::folders::folder;
 use crate::storage::aof::files::Folder;
-use crate::storage::folders::{DataFiles, unfinished_import_mark};
 use crate::storage::{Scope, read_whole, save_despite_running};
 
 /// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
@@ -95,9 +96,10 @@ fn finish_import(core: &mut Core) -> Result<(), String> {
         return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
     }
     // If the mark came back after a power failure, the next start would drop all that was written since.
-    let mark = unfinished_import_mark(core.env.config(), core.env.process().cores());
-    durable::remove(&mark)
-        .map_err(|e| format!("{} cannot be removed: {}. Exiting.", mark.display(), reason(&e)))?;
+    let first = folder(core.env.config(), &core.env.process().cores()[0]);
+    DataFiles::of(core.env.config(), &first)
+        .set_unfinished(None)
+        .map_err(|e| format!("{}/unfinished cannot be removed: {}. Exiting.", first.display(), reason(&e)))?;
     core.end_cross_core(true);
     Ok(())
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use cluster::SlotSet;
 use futures_lite::future;
+use recovery::dumps::{self, Holding};
 use runtime::executor;
 
 use crate::core::Core;
@@ -20,8 +21,7 @@ use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::migration::atomic::abort::drop_import;
 use crate::migration::atomic::imports::send_word;
 use crate::process::session::SessionId;
-use crate::storage::rdb::dumps::{self, Holding};
-use crate::storage::{self, AofState};
+use crate::storage;
 
 /// Time between two keepalives to the source, and between two checks of whether the import has ended.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -40,8 +40,7 @@ pub fn begin_storing_import(core: &mut Core, sender: SessionId, response: &'stat
 /// Begins to save the import of `sender`, and has `response` sent to it afterwards. False if that is not needed: the
 /// core keeps no snapshots, its append-only file has the keys, or the file of a sibling does.
 fn begin_saving_import(core: &mut Core, sender: SessionId, response: &'static str) -> bool {
-    let has_only_snapshots =
-        !core.env.config().persistence.save.is_empty() && core.aof.state() != AofState::On;
+    let has_only_snapshots = !core.env.config().persistence.save.is_empty() && !core.aof.is_in_force();
     let import =
         core.migration.imports.of(sender).filter(|import| core.mesh.core_of(import.source).is_none());
     let Some(import) = import.filter(|_| has_only_snapshots) else { return false };

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use ::aof::Relation;
 use runtime::executor;
+use runtime::log::notice;
 
 use crate::core::Core;
+use crate::storage::aof::writer::Writer;
 
 /// The time between two looks at the progress of the siblings.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -44,4 +46,24 @@ pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> boo
     progress.fix(&target);
     process.wake_cores();
     true
+}
+
+/// The same for a core whose fsync has failed. Nothing becomes safe before its new base file is in its place, so it waits
+/// only until the siblings have written their shares of its transactions, and those with a working AOF have synced them.
+pub(super) async fn secure_siblings(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> bool) {
+    let (process, shared) = (core.borrow().env.process().clone(), core.borrow().shared.clone());
+    let (progress, mut target) = (&shared.aof_progress, None);
+    let written = core.borrow().aof.writer().map_or(0, Writer::written);
+    notice!("The rewrite after the fsync error waits for the other cores");
+    while is_awaited(&core.borrow()) {
+        if core.borrow().aof.links.as_ref().is_none_or(|links| links.has_all_shares_before(written)) {
+            progress.begin_round(process.clock().uptime_ms(), true);
+            let target = target.get_or_insert_with(|| progress.want_all_synced());
+            if progress.has_synced(target) {
+                return;
+            }
+        }
+        process.wake_cores();
+        executor::sleep(POLL_INTERVAL).await;
+    }
 }

@@ -33,6 +33,8 @@ impl Aof {
         let synced = self.writer().map_or(0, Writer::synced);
         let durable = match &self.links {
             None => synced,
+            // A sibling whose fsync has failed only writes its shares.
+            Some(links) if links.error().is_some() => links.safe(),
             Some(links) if config.appendfsync == AppendFsync::Always && !config.no_appendfsync_on_rewrite => {
                 links.settled().min(synced)
             }

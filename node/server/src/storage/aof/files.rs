@@ -13,6 +13,8 @@ use config::durable::{self, write_atomically};
 use config::reason;
 use runtime::log::{notice, warning};
 
+use crate::storage::recovery::refuse;
+
 /// The path of an AOF and the names of its files.
 #[derive(Debug, Clone)]
 pub struct Folder {
@@ -75,28 +77,7 @@ impl Folder {
     /// # Errors
     /// What is wrong with the manifest, in Redis's words. The line concerned was logged.
     pub fn load_manifest(&self) -> Result<Manifest, String> {
-        let path = self.path(&self.manifest_name());
-        let text = match fs::read(&path) {
-            Ok(text) => text,
-            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                return Ok(Manifest::default());
-            }
-            Err(e) => {
-                return Err(format!(
-                    "Fatal error: can't open the AOF manifest file {} for reading: {}",
-                    path.display(),
-                    reason(&e)
-                ));
-            }
-        };
-        Manifest::parse(&text).map_err(|error| {
-            warning!("*** FATAL AOF MANIFEST FILE ERROR ***");
-            if let Some((line, text)) = &error.line {
-                warning!("Reading the manifest file, at line {line}");
-                warning!(">>> '{text}'");
-            }
-            error.to_string()
-        })
+        recovery::read_manifest(&self.path(&self.manifest_name())).map_err(refuse)
     }
 
     /// Replaces the manifest file atomically.

@@ -22,16 +22,11 @@ use replication::Ticket;
 use crate::coordinator::Cores;
 use crate::storage::aof::order::Order;
 use crate::storage::aof::progress::{AofProgress, Board};
+use crate::storage::aof::replacement::Replacement;
 use crate::storage::aof::writer::Writer;
 
 /// The time between two rounds, in milliseconds. It is that between two fsyncs under `everysec`.
 const ROUND_INTERVAL_MS: u64 = 1000;
-
-/// The first digits of the kernel's boot ID; 0 if it is unknown.
-pub(super) fn boot_id() -> u64 {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().replace('-', "");
-    id.get(..16).and_then(|digits| u64::from_str_radix(digits, 16).ok()).unwrap_or(0)
-}
 
 /// The positions of a core's AOF at the end of an iteration.
 #[derive(Debug, Clone, Copy)]
@@ -121,22 +116,27 @@ impl Links {
     /// Notes that the files from now on belong to the present run.
     pub fn join_run(&mut self) {
         self.run = self.progress.run();
-        self.progress.replacement.await_base(self.core);
     }
 
-    /// Makes sure that no files are in this core's folder which a start may have to go back to.
-    pub fn put_old_files_aside(&self) -> std::io::Result<()> {
-        self.progress.replacement.put_aside()
+    /// The last replacement of all AOFs.
+    pub fn replacement(&self) -> &Replacement {
+        &self.progress.replacement
     }
 
-    /// Notes that this core has a complete AOF.
-    pub fn note_base(&self) -> std::io::Result<()> {
-        self.progress.replacement.note_base(self.core)
+    /// Notes that this core appends its commands from now on.
+    pub fn open_writer(&self) {
+        self.progress.writers.fetch_add(1, SeqCst);
     }
 
-    /// Whether a start would not load the present files.
-    pub fn is_provisional(&self) -> bool {
-        self.progress.replacement.is_unfinished()
+    /// Notes that it no longer does.
+    pub fn close_writer(&self) {
+        self.progress.writers.fetch_sub(1, SeqCst);
+        self.replacement().leave(self.core.into());
+    }
+
+    /// Whether any core does.
+    pub fn has_writers(&self) -> bool {
+        self.progress.writers.load(SeqCst) > 0
     }
 
     /// The anchor for a file that goes on at `position`. One that `is_confirmed` tells that all cores have the run.
@@ -148,7 +148,7 @@ impl Links {
             cores,
             position,
             transaction: self.sealed,
-            boot: boot_id(),
+            boot: recovery::boot_id(),
             node: node.to_string(),
         }
         .write(&mut out);
@@ -280,9 +280,6 @@ impl Links {
             audience.all = true;
         }
         update(&board.appended, appended);
-        if error.is_some() {
-            return audience;
-        }
         update(&board.written, written);
         audience.all |= update(&board.synced, synced).is_some() && self.progress.end_round();
         let count = self.unstored.partition_point(|(_, position)| *position <= stored);
@@ -301,11 +298,20 @@ impl Links {
                 probe::mark(Mark::RepliesWaitForSiblingAof);
             }
         }
+        // After an error the files may lack what counts as written, so no mark of a sibling may name it.
+        if error.is_some() {
+            return audience;
+        }
         self.settled =
             self.settled.max(self.unsettled.front().map_or(stored, |(_, position)| stored.min(*position)));
         update(&board.settled, self.settled);
         self.order.cover(self.progress.boards(), self.settled);
         audience
+    }
+
+    /// Whether all cores have stored their shares of the transactions before `position`.
+    pub fn has_all_shares_before(&self, position: u64) -> bool {
+        self.unsettled.front().is_none_or(|(_, start)| position <= *start)
     }
 
     /// The numbers of the first and the last transaction that replies wait for. While an AOF fails they wait for none,

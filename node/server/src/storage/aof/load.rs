@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use ::aof::{End, Found, Mark, Reader};
 use commands::ExpiredKeys;
 use config::reason;
+use recovery::{Tail, size_without_zeros, without_aof};
 use runtime::executor;
 use runtime::log::{notice, warning};
 use runtime::storage::{self, block_on};
@@ -27,7 +28,7 @@ use crate::process::env::Env;
 use crate::storage::aof::State;
 use crate::storage::aof::files::Folder;
 use crate::storage::aof::replay::Replay;
-use crate::storage::aof::tail::{self, Tail};
+use crate::storage::aof::tail;
 use crate::storage::load_options::{ExistingKeys, ExpiredPolicy, Progress};
 use crate::storage::staged_load::StagedLoad;
 use crate::storage::streams;
@@ -195,9 +196,7 @@ impl Loader {
         let path = self.folder.path(&name);
         // A base file was synced before it got its name, and a snapshot may end with zeros.
         let file = match kind {
-            "incr" => {
-                tail::size_without_zeros(&path, size).and_then(|len| streams::read_log(env, &path, len))
-            }
+            "incr" => size_without_zeros(&path, size).and_then(|len| streams::read_log(env, &path, len)),
             _ => streams::read_whole(env, &path).map(|(file, _)| file),
         };
         let file = file.map_err(|e| {
@@ -234,10 +233,11 @@ impl Loader {
         }
         let offset = replay.multi_offset().unwrap_or(valid);
         if offset < size {
-            let tail = Tail { path, size, end: End { valid: offset, is_corrupt, bad_checksum: None } };
-            tail.check(core.env.config(), self.files.iter().all(|(_, size, _)| *size == 0))?;
+            let end = End { valid: offset, is_corrupt, bad_checksum: None };
+            let tail = Tail { path, size, end, is_last: self.files.iter().all(|(_, size, _)| *size == 0) };
+            tail.check(core.env.config()).map_err(|refusal| refusal.message)?;
             tail::cut(&tail.path, offset)?;
-            tail.report();
+            tail::report(&tail);
             core.aof.note_truncation(size - offset, self.files.is_empty());
         }
         notice!("DB loaded from {kind} file {name}: {:.3} seconds", started.elapsed().as_secs_f64());
@@ -302,7 +302,7 @@ impl OpenFile {
         let progress = image.load_slice(&core.env, &core.data, SLICE);
         let (name, at) = (&self.name, image.position());
         let failed = |why: String| {
-            let way_out = tail::without_aof(&self.path.with_file_name(""));
+            let way_out = without_aof(&self.path.with_file_name(""));
             format!(
                 "Error reading the RDB preamble of the AOF file {name}, AOF loading aborted: {why} (at offset {at}). {way_out}"
             )

@@ -7,12 +7,11 @@
 //! - `writer`: the file that commands are appended to.
 //! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
 //! - `links`, `order`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
-//! - `recovery`: at a start, takes these AOFs back to the last state that they have in common.
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
 //! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
 //! - `relocation`: moves the AOF to another folder.
-//! - `replacement`: replaces the AOFs of all cores at once, after a full synchronization of the process.
+//! - `replacement`: gives all cores new AOFs as one change.
 //! - `base`: a base file written as commands.
 //! - `load`, `replay`: run the commands in the files again.
 
@@ -24,13 +23,12 @@ mod links;
 pub(super) mod load;
 mod order;
 pub mod progress;
-pub(super) mod recovery;
 mod relocation;
 pub(super) mod replacement;
 mod replay;
 pub(super) mod rewrite;
 mod rewrite_state;
-mod tail;
+pub(super) mod tail;
 pub(super) mod writer;
 
 use std::collections::VecDeque;
@@ -149,6 +147,12 @@ impl Aof {
         self.state
     }
 
+    /// Whether it is on, and a start would load it. A new one counts only when all cores have theirs.
+    pub fn is_in_force(&self) -> bool {
+        self.state == State::On
+            && self.links.as_ref().is_none_or(|links| !links.replacement().is_unfinished())
+    }
+
     /// The state of its rewrites.
     pub(super) fn rewrites(&self) -> &Rewrites {
         &self.rewrites
@@ -232,12 +236,7 @@ impl Aof {
         let mut files = VecDeque::new();
         for (i, entry) in self.manifest.files().enumerate() {
             let size = fs::metadata(self.folder.path(&entry.name)).map_err(|e| {
-                let way_out = tail::without_aof(&self.folder.path(""));
-                format!(
-                    "Unable to obtain the AOF file {} length. stat: {}. {way_out}",
-                    entry.name,
-                    reason(&e)
-                )
+                format!("Unable to obtain the AOF file {} length. stat: {}", entry.name, reason(&e))
             })?;
             let what = if i == 0 && self.manifest.base().is_some() { "base" } else { "incr" };
             files.push_back((entry.name.clone(), size.len(), what));
@@ -295,12 +294,12 @@ impl Aof {
         self.links.iter_mut().for_each(Links::order_after_siblings);
     }
 
-    /// Whether nothing that was appended here could still be cut by a start.
+    /// Whether nothing that was appended here could still be cut by a start. While the AOF is being turned off, the siblings
+    /// that still write must note that their transactions need this core.
     pub fn is_settled(&self) -> bool {
-        self.links
-            .as_ref()
-            .zip(self.writer())
-            .is_none_or(|(links, writer)| writer.appended() <= links.settled())
+        self.links.as_ref().is_none_or(|links| {
+            self.writer().map_or_else(|| !links.has_writers(), |writer| writer.appended() <= links.settled())
+        })
     }
 
     /// Ends this core's share of a transaction, in the iteration that has opened it. Without a `ticket` it needs no mark.
@@ -351,6 +350,7 @@ impl Aof {
             writer.inherit_sync_failure();
         }
         if let Some(links) = &self.links {
+            links.open_writer();
             writer.insert_mark((0, 0), &links.anchor(0, node, false));
         }
         // A process that was killed may have left commands that are not on disk, and clients are about to see them.
@@ -399,6 +399,7 @@ impl Aof {
     pub(super) fn turn_off(&mut self) {
         self.sync_points.clear();
         if let Some(ended) = self.writer.take() {
+            self.links.iter().for_each(Links::close_writer);
             self.other_bytes += ended.size();
             self.position = ended.appended();
             self.closing_writer = ended.is_syncing().then_some(ended);
@@ -444,10 +445,7 @@ impl Aof {
     /// The replication offset up to which everything is fsynced; `None` while the AOF is not on. `offset` is the
     /// current one.
     pub fn synced_offset(&self, offset: u64) -> Option<u64> {
-        let writer = self.writer().filter(|_| self.state == State::On)?;
-        if self.links.as_ref().is_some_and(Links::is_provisional) {
-            return None;
-        }
+        let writer = self.writer().filter(|_| self.is_in_force())?;
         let all = self.durable >= writer.appended();
         Some(if all { offset } else { self.synced_offset })
     }

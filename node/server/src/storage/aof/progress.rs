@@ -66,6 +66,8 @@ pub struct AofProgress {
     round: Mutex<Box<[u64]>>,
     /// The stored shares that wait for others.
     merge: Mutex<Merge<()>>,
+    /// The number of cores that append their commands.
+    pub(super) writers: AtomicU64,
     pub(super) replacement: Replacement,
 }
 
@@ -78,7 +80,8 @@ impl AofProgress {
             run: AtomicU64::new(clock::unix_us()),
             round: Mutex::new(vec![0; cores].into()),
             merge: Mutex::new(Merge::new(cores)),
-            replacement: Replacement::default(),
+            writers: AtomicU64::new(0),
+            replacement: Replacement::new(cores),
         }
     }
 
@@ -91,8 +94,10 @@ impl AofProgress {
         self.run.load(SeqCst)
     }
 
-    /// Begins another run, because `appendonly` is turned on. A start can then tell the new files from the old ones.
+    /// Begins another run, in which all cores need new AOFs. A start can then tell the new files from the old ones.
     pub fn begin_run(&self) {
+        // First, so that a core which is in the run also joins the replacement.
+        self.replacement.begin();
         self.run.store(clock::unix_us().max(self.run() + 1), SeqCst);
     }
 
@@ -186,6 +191,20 @@ impl AofProgress {
         drop(settled);
         self.end_round();
         true
+    }
+
+    /// Extends the round in progress to all that the cores have written. Returns these positions.
+    pub(super) fn want_all_synced(&self) -> Vec<u64> {
+        let _round = self.round();
+        self.boards.iter().for_each(|board| board.wanted.store(board.written.load(SeqCst), SeqCst));
+        self.boards.iter().map(|board| board.wanted.load(SeqCst)).collect()
+    }
+
+    /// Whether each core whose AOF works has synced its position.
+    pub(super) fn has_synced(&self, positions: &[u64]) -> bool {
+        let mut boards = self.boards.iter().zip(positions);
+        boards
+            .all(|(board, position)| board.error.load(SeqCst) != 0 || board.synced.load(SeqCst) >= *position)
     }
 
     /// Ends the round in progress if all cores have synced. Returns whether it did, so that they must be woken up.

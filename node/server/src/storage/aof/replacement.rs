@@ -1,201 +1,163 @@
-//! Replaces the AOFs of all cores at once, after a full synchronization of the whole process.
+//! Gives all cores new AOFs as one change, when `appendonly` is turned on and after a full synchronization of the process.
 //!
-//! Each core completes its new base file in its own time, and a start must not find new files beside old ones. So the old
-//! folders are put aside, and a mark says that they are still the valid ones. The last core removes the mark.
+//! Each core completes its base file in its own time, and a start must not find new files beside old ones. So the first
+//! core to begin notes [`Operation::NewAofs`], each puts its previous folder aside, and the last to finish removes the note.
 
-use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use base::probe::{self, Mark};
-use config::{Config, durable, reason};
+use config::{durable, reason};
+use recovery::{DataFiles, Operation, TEMPORARY, entries, name_of};
 use runtime::executor;
-use runtime::log::{notice, warning};
+use runtime::log::warning;
 
-/// The AOF folders of all cores.
-struct Folders(Vec<PathBuf>);
+use crate::process::env::Env;
+use crate::process::folders::folder;
+use crate::storage::folders::unread::set_aside;
 
-fn aside(folder: &Path) -> PathBuf {
-    folder.with_added_extension("before-sync")
-}
-
-impl Folders {
-    fn new(config: &Config, homes: &[PathBuf]) -> Folders {
-        Folders(homes.iter().map(|home| home.join(&config.persistence.appenddirname)).collect())
-    }
-
-    fn mark(&self) -> PathBuf {
-        self.0[0].with_added_extension("sync-unfinished")
-    }
-
-    /// Deletes the folders that were put aside. Their space is freed when the returned files are closed.
-    fn remove_old(&self) -> io::Result<Vec<File>> {
-        let mut open = Vec::new();
-        for folder in self.0.iter().map(|folder| aside(folder)).filter(|folder| folder.exists()) {
-            open.extend(fs::read_dir(&folder)?.flatten().filter_map(|file| File::open(file.path()).ok()));
-            remove_folder(&folder)?;
-        }
-        Ok(open)
-    }
-}
-
-fn remove_folder(folder: &Path) -> io::Result<()> {
-    fs::read_dir(folder)?.try_for_each(|file| fs::remove_file(file?.path()))?;
-    fs::remove_dir(folder)?;
-    durable::sync_folder_of(folder)
-}
-
-/// How far the old AOFs have been put aside. A disk error can stop that at any step.
-#[derive(PartialEq)]
+/// How far the new AOF of a core is.
+#[derive(Clone, Copy, PartialEq)]
 enum Stage {
+    Missing,
     Begun,
-    Marked,
-    Aside,
+    Complete,
 }
 
-struct Unfinished {
-    folders: Folders,
-    stage: Stage,
-    /// The cores whose base files are missing.
-    missing: BTreeSet<u16>,
+struct State {
+    stages: Box<[Stage]>,
+    /// Whatever is aside belongs to this replacement, and is no remnant of an earlier one.
+    is_noted: bool,
 }
 
-/// The replacement in progress.
-#[derive(Default)]
-pub struct Replacement(Mutex<Option<Unfinished>>);
+impl State {
+    fn is_unfinished(&self) -> bool {
+        self.stages.iter().any(|stage| *stage != Stage::Complete)
+    }
+}
+
+/// The last replacement.
+pub(super) struct Replacement(Mutex<State>);
+
+/// The files of each core.
+pub(super) fn all_files(env: &Env) -> Vec<DataFiles> {
+    env.process()
+        .cores()
+        .iter()
+        .map(|core| DataFiles::of(env.config(), &folder(env.config(), core)))
+        .collect()
+}
 
 impl Replacement {
-    fn state(&self) -> MutexGuard<'_, Option<Unfinished>> {
+    pub fn new(cores: usize) -> Replacement {
+        Replacement(Mutex::new(State { stages: vec![Stage::Complete; cores].into(), is_noted: false }))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Puts the AOFs in `homes` aside, unless older ones are. No core may be writing to its AOF.
-    pub(super) fn begin(&self, config: &Config, homes: &[PathBuf]) -> io::Result<()> {
+    /// Notes that all cores need new AOFs. If they did before, a start still goes back to the same files.
+    pub fn begin(&self) {
+        self.state().stages.fill(Stage::Missing);
+    }
+
+    /// Whether a start would go back to the previous files.
+    pub fn is_unfinished(&self) -> bool {
+        self.state().is_unfinished()
+    }
+
+    /// Call this before `core` begins an AOF. After an error it must not, and the next call goes on from there.
+    pub fn join(&self, core: usize, all: &[DataFiles]) -> io::Result<()> {
         let mut state = self.state();
-        let is_marked = state.as_ref().is_some_and(|earlier| earlier.stage != Stage::Begun);
-        *state = Some(Unfinished {
-            folders: Folders::new(config, homes),
-            stage: if is_marked { Stage::Marked } else { Stage::Begun },
-            missing: (0..homes.len() as u16).collect(),
-        });
+        if !state.is_unfinished() {
+            return Ok(());
+        }
+        if !state.is_noted {
+            remove_previous(all)?;
+        }
+        match all[0].unfinished()? {
+            Some(_) if state.is_noted => durable::sync_folder_of(&all[0].dump)?,
+            _ => all[0].set_unfinished(Some(Operation::NewAofs))?,
+        }
+        (state.is_noted, state.stages[core]) = (true, Stage::Begun);
         drop(state);
-        self.put_aside()
+        let (folder, previous) = (&all[core].aof_folder, all[core].previous_aof());
+        durable::create_folder(folder)?;
+        if previous.exists() { Ok(()) } else { durable::rename(folder, &previous) }
     }
 
-    /// Completes what [`Replacement::begin`] could not. Until then, no core may begin a new AOF among its old files.
-    pub(super) fn put_aside(&self) -> io::Result<()> {
+    /// Notes that the AOF of `core` gets no more writes.
+    pub fn leave(&self, core: usize) {
         let mut state = self.state();
-        let Some(Unfinished { folders, stage, .. }) = state.as_mut() else { return Ok(()) };
-        if *stage == Stage::Begun {
-            folders.remove_old()?;
-            durable::write_atomically(&folders.mark(), b"")?;
-            *stage = Stage::Marked;
+        if state.is_unfinished() {
+            state.stages[core] = Stage::Missing;
         }
-        for folder in folders.0.iter().filter(|_| *stage == Stage::Marked) {
-            if aside(folder).exists() {
-                // The fsync after its rename may have failed.
-                durable::sync_folder_of(folder)?;
-            } else {
-                durable::create_folder(folder)?;
-                durable::rename(folder, &aside(folder))?;
-            }
-        }
-        *stage = Stage::Aside;
-        Ok(())
     }
 
-    /// Whether a start would go back to the old AOFs.
-    pub(super) fn is_unfinished(&self) -> bool {
-        self.state().is_some()
-    }
-
-    /// Notes that `core` has begun another AOF.
-    pub(super) fn await_base(&self, core: u16) {
-        self.state().iter_mut().for_each(|unfinished| _ = unfinished.missing.insert(core));
-    }
-
-    /// Notes that `core` has a complete AOF. After the last one, the new files are the valid ones.
-    pub(super) fn note_base(&self, core: u16) -> io::Result<()> {
+    /// Notes that `core` has a base file. After the last one, the new files are the valid ones.
+    pub fn complete(&self, core: usize, all: &[DataFiles]) -> io::Result<()> {
         let mut state = self.state();
-        let Some(Unfinished { folders, missing, .. }) = state.as_mut() else { return Ok(()) };
-        missing.remove(&core);
-        if missing.is_empty() {
-            // After an error it may be gone, but not for good.
-            durable::remove(&folders.mark()).or_else(|e| match e.kind() {
-                io::ErrorKind::NotFound => durable::sync_folder_of(&folders.mark()),
-                _ => Err(e),
-            })?;
-            match folders.remove_old() {
+        if state.stages[core] != Stage::Begun {
+            return Ok(());
+        }
+        if state.stages.iter().filter(|stage| **stage != Stage::Complete).count() == 1 {
+            all[0].set_unfinished(None)?;
+            state.is_noted = false;
+            match remove_previous(all) {
                 Ok(files) => executor::spawn_local(executor::run_on_helper(move || drop(files))),
-                Err(e) => {
-                    warning!("Failed to remove the AOFs from before the synchronization: {}", reason(&e))
-                }
+                Err(e) => warning!("Failed to remove the previous AOFs: {}", reason(&e)),
             }
-            *state = None;
         }
+        state.stages[core] = Stage::Complete;
         Ok(())
     }
 }
 
-/// At a start: goes back to the old AOFs of the cores in `homes` if their replacement is unfinished.
-///
-/// # Errors
-/// A message that names the folder.
-pub fn recover(config: &Config, homes: &[PathBuf]) -> Result<(), String> {
-    let folders = Folders::new(config, homes);
-    let go_back = || {
-        probe::mark(Mark::StartTakesBackFullSync);
-        notice!(
-            "The AOFs were not complete after the last full synchronization. Loading those from before it."
-        );
-        for folder in folders.0.iter().filter(|folder| aside(folder).exists()) {
-            if folder.exists() {
-                remove_folder(folder)?;
-            }
-            durable::rename(&aside(folder), folder)?;
-        }
-        durable::remove(&folders.mark())
+fn remove_previous(all: &[DataFiles]) -> io::Result<Vec<Vec<File>>> {
+    all.iter().map(|files| remove_aof(files, &files.previous_aof())).collect()
+}
+
+/// Deletes the AOF in `folder`, if there is one. Its space is freed when the returned files are closed.
+pub(in crate::storage) fn remove_aof(files: &DataFiles, folder: &Path) -> io::Result<Vec<File>> {
+    let is_own = |name: String| {
+        let ends = [".aof", ".rdb", ".incr", ".manifest", ".tmp", ".outdated", ".fsync-failed"];
+        name.trim_start_matches(TEMPORARY).starts_with(&name_of(&files.old_aof))
+            && ends.iter().any(|end| name.ends_with(end))
     };
-    let outcome = if folders.mark().exists() { go_back() } else { folders.remove_old().map(drop) };
-    outcome.map_err(|e| {
-        format!(
-            "The folders like {} cannot be renamed or removed: {}",
-            aside(&folders.0[0]).display(),
-            reason(&e)
-        )
-    })
+    let mut open = Vec::new();
+    for path in entries(folder).filter(|path| is_own(name_of(path))) {
+        open.extend(File::open(&path));
+        fs::remove_file(path)?;
+    }
+    if folder.exists() && fs::remove_dir(folder).is_err() {
+        set_aside(folder, "it has files that are no part of the AOF").map_err(io::Error::other)?;
+    }
+    durable::sync_folder_of(folder).map(|()| open)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::testing::TestFolder;
 
     #[test]
-    fn old_files_that_could_not_be_put_aside_at_first_are_still_what_a_start_goes_back_to() {
-        let root = std::env::temp_dir().join(format!("ringmaster-replacement-{}", std::process::id()));
-        let (config, homes) = (Config::default(), [root.join("a"), root.join("b")]);
-        let folders = Folders::new(&config, &homes);
-        let fill = |text: &str| {
-            for folder in &folders.0 {
-                fs::create_dir_all(folder).unwrap();
-                fs::write(folder.join("file"), text).unwrap();
-            }
-        };
-        fill("old");
-        // A folder in its place keeps the mark from being written.
-        fs::create_dir(folders.mark()).unwrap();
-        let replacement = Replacement::default();
-        assert!(replacement.begin(&config, &homes).is_err());
-        assert!(replacement.put_aside().is_err(), "a core could begin a new AOF");
-        fs::remove_dir(folders.mark()).unwrap();
-        replacement.put_aside().unwrap();
-        fill("new");
-        recover(&config, &homes).unwrap();
-        for folder in &folders.0 {
-            assert_eq!(fs::read_to_string(folder.join("file")).unwrap(), "old");
+    fn the_previous_files_outlast_errors_and_further_attempts() {
+        let (home, replacement) = (TestFolder::new(), Replacement::new(1));
+        let all = [DataFiles::of(&config::Config::default(), &home.0)];
+        let fill =
+            |text| fs::create_dir_all(&all[0].aof_folder).and(fs::write(all[0].aof_folder.join("x"), text));
+        fill("old").and(fs::create_dir(home.0.join("unfinished"))).unwrap();
+        replacement.begin();
+        assert!(replacement.join(0, &all).is_err(), "a core could begin a new AOF");
+        fs::remove_dir(home.0.join("unfinished")).unwrap();
+        for _ in 0..2 {
+            replacement.join(0, &all).and(fill("new")).unwrap();
+            replacement.begin();
+            replacement.complete(0, &all).unwrap();
         }
-        fs::remove_dir_all(root).unwrap();
+        assert_eq!(all[0].unfinished().unwrap(), Some(Operation::NewAofs));
+        assert_eq!(fs::read(all[0].previous_aof().join("x")).unwrap(), b"old");
     }
 }

@@ -18,9 +18,9 @@ use runtime::log::{notice, warning};
 use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::folders::folder;
+use crate::process::env::Env;
 use crate::storage::aof::State;
-use crate::storage::aof::barrier::secure_aofs;
+use crate::storage::aof::barrier::{secure_aofs, secure_siblings};
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::aof::links::Links;
 use crate::storage::aof::writer::Writer;
@@ -85,9 +85,11 @@ async fn rewrite_in_background(
 ) {
     let outcome = write_temporary(&core, id, &temporary, incremental_sync).await;
     if outcome.is_ok() {
-        // After a failed fsync nothing becomes safe before the new base file is in its place.
-        let may_wait = |aof: &Aof| aof.is_recording() && aof.rewrites.runs(id) && !aof.needs_rewrite();
-        secure_aofs(&core, |core| may_wait(&core.aof)).await;
+        let is_wanted = |core: &Core| core.aof.is_recording() && core.aof.rewrites.runs(id);
+        let is_safe = secure_aofs(&core, |core| is_wanted(core) && !core.aof.needs_rewrite()).await;
+        if !is_safe && is_wanted(&core.borrow()) {
+            secure_siblings(&core, is_wanted).await;
+        }
     }
     let Some(history) = end_rewrite(&mut core.borrow_mut(), id, outcome, &temporary) else { return };
     core.borrow_mut().update_recording();
@@ -120,7 +122,7 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
 /// Takes the AOF to the folder that `dir` names now.
 fn move_aof(core: &mut Core) {
     // The old files are incomplete, and their disk may never take the rest.
-    if core.aof.state() != State::On || core.aof.has_error() {
+    if !core.aof.is_in_force() || core.aof.has_error() {
         return restart_aof(core);
     }
     core.aof.cancel_rewrite(&mut core.data);
@@ -142,22 +144,14 @@ pub fn restart_aof(core: &mut Core) {
 
 /// Within a cross-core transaction: runs `replace`, which gives all cores other keys, and begins new AOFs with them. A
 /// crash leaves the AOFs of all cores from before that, or of all from after it.
-///
-/// # Errors
-/// The old files cannot be put aside. The keys were not replaced then.
-pub fn replace_aofs<R>(core: &mut Core, replace: impl FnOnce(&mut Core) -> R) -> io::Result<R> {
-    let (cores, process) = (core.all_cores(), core.env.process().clone());
-    let shared = core.shared.clone();
+pub fn replace_aofs<R>(core: &mut Core, replace: impl FnOnce(&mut Core) -> R) -> R {
     if !core.env.config().persistence.appendonly {
-        return Ok(replace(core));
+        return replace(core);
     }
-    core.on_cores(&cores, |core| stop_aof(core));
-    let homes = Vec::from_iter(process.cores().iter().map(|location| folder(core.env.config(), location)));
-    let progress = &shared.aof_progress;
-    let is_safe =
-        if cores.len() > 1 { progress.replacement.begin(core.env.config(), &homes) } else { Ok(()) };
-    let outcome = is_safe.map(|()| replace(core));
-    progress.begin_run();
+    let cores = core.all_cores();
+    core.on_cores(&cores, stop_aof);
+    let outcome = replace(core);
+    core.shared.aof_progress.begin_run();
     core.on_cores(&cores, |core| start_aof(core).unwrap_or_else(|_| retry_aof(core)));
     outcome
 }
@@ -207,8 +201,8 @@ fn due_growth(config: &Config, base_bytes: u64, current_bytes: u64) -> Option<u1
 }
 
 impl Aof {
-    fn install_base(&mut self, format: Format, temporary: &Path) -> bool {
-        let placed = self.finish_rewrite(format, temporary);
+    fn install_base(&mut self, env: &Env, format: Format, temporary: &Path) -> bool {
+        let placed = self.finish_rewrite(env, format, temporary);
         if let Err(e) = &placed {
             warning!("Error trying to install the rewritten AOF: {}", reason(e));
             // It may have been renamed already.
@@ -282,7 +276,7 @@ fn is_rewrite_due(core: &Core) -> bool {
 /// Switches to the next incremental file and begins the snapshot. Returns it, and the file to write it to.
 fn begin_rewrite_files(core: &mut Core) -> Result<(SnapshotId, PathBuf), Error> {
     core.aof.rewrites.unschedule();
-    if let Err(e) = core.aof.begin_next_file(&core.env.folder(), core.cluster.my_id()) {
+    if let Err(e) = core.aof.begin_next_file(&core.env, core.cluster.my_id()) {
         warning!("Can't start the AOF rewrite: {}", reason(&e));
         core.aof.note_failed_rewrite();
         if core.aof.is_moving_to(&core.env.folder()) {
@@ -331,7 +325,7 @@ fn end_rewrite(
     core.data.end_snapshot(id);
     let format = core.aof.rewrites.finish(id)?;
     let mut history = Vec::new();
-    if outcome.is_ok() && core.aof.install_base(format, temporary) {
+    if outcome.is_ok() && core.aof.install_base(&core.env, format, temporary) {
         core.aof.rewrites.note_success();
         notice!("Background AOF rewrite finished successfully");
         if !core.env.config().persistence.aof_disable_auto_gc {

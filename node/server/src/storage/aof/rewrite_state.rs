@@ -13,6 +13,7 @@
 //! An AOF that is turned on while the server runs has no base file yet. Its commands go to a temporary file, which
 //! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF,
 //! or an older one. That one is marked as outdated, so that a master which starts from it asks its replicas first.
+//! Several cores take this step together (`replacement`).
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,9 @@ use base::NodeId;
 use runtime::log::{notice, warning};
 
 use crate::keyspace::snapshots::SnapshotId;
+use crate::process::env::Env;
 use crate::storage::aof::links::Links;
+use crate::storage::aof::replacement::all_files;
 use crate::storage::aof::writer::Writer;
 use crate::storage::aof::{Aof, State};
 
@@ -197,10 +200,12 @@ impl Aof {
         self.rewrites.note_failure(self.is_rewrite_urgent());
     }
 
-    /// Closes the current file and begins the next one, in the folder `home` of the core with the ID `node`.
-    pub(super) fn begin_next_file(&mut self, home: &Path, node: NodeId) -> io::Result<()> {
-        self.move_to(home)?;
-        self.links.iter().try_for_each(Links::put_old_files_aside)?;
+    /// Closes the current file and begins the next one, in the folder of the core with the ID `node`.
+    pub(super) fn begin_next_file(&mut self, env: &Env, node: NodeId) -> io::Result<()> {
+        self.move_to(&env.folder())?;
+        if let Some(links) = self.links.as_ref().filter(|_| self.state != State::On) {
+            links.replacement().join(env.index().into(), &all_files(env))?;
+        }
         self.folder.create()?;
         if self.state != State::On {
             // An AOF that was turned off, or a rewrite that failed, may have left files here: they become history.
@@ -247,6 +252,7 @@ impl Aof {
                 writer.switch_to(file, anchor.len() as u64);
             }
             None => {
+                self.links.iter().for_each(Links::open_writer);
                 let syncs = self.closing_writer.as_ref().map_or(0, Writer::syncs);
                 self.writer = Some(Writer::new(file, anchor.len() as u64, syncs).at(position));
             }
@@ -255,7 +261,7 @@ impl Aof {
     }
 
     /// Puts the complete base file in its place: renames it, and removes older files from the manifest's active ones.
-    pub(super) fn finish_rewrite(&mut self, format: Format, temporary: &Path) -> io::Result<()> {
+    pub(super) fn finish_rewrite(&mut self, env: &Env, format: Format, temporary: &Path) -> io::Result<()> {
         let prefix = self.folder.prefix().to_owned();
         let mut manifest = self.manifest.clone();
         let base = manifest.begin_base(&prefix, format).to_owned();
@@ -272,8 +278,10 @@ impl Aof {
         self.manifest = manifest;
         self.former = None;
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
+        if let Some(links) = &self.links {
+            links.replacement().complete(env.index().into(), &all_files(env))?;
+        }
         if self.state == State::WaitingForBase {
-            self.links.iter().try_for_each(Links::note_base)?;
             self.state = State::On;
             self.folder.clear_outdated();
         }

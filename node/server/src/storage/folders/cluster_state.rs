@@ -9,7 +9,7 @@ use runtime::clock;
 use runtime::log::warning;
 
 use crate::cluster_node::nodes_file_state::restore_lost;
-use crate::cluster_node::unsynced_file;
+use crate::cluster_node::quick_file;
 use crate::process::folders::{OWN_FOLDER_CONFIG, cluster_file, lock_briefly};
 use crate::process::{CoreLocation, own_address, random_u64, settings};
 use crate::storage::folders::{first_start, is_locked, resize};
@@ -26,7 +26,7 @@ pub fn recover(config: &Config) -> Result<(), String> {
     let files =
         folders.map(|folder| folder.join(OWN_FOLDER_CONFIG)).chain([root.join(&config.cluster.config_file)]);
     files.filter(|file| !is_locked(file)).try_for_each(|file| {
-        unsynced_file::recover(&file)
+        quick_file::recover(&file)
             .map_err(|e| format!("{} cannot be written: {}", file.display(), reason(&e)))
     })
 }

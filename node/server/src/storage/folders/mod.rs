@@ -3,7 +3,7 @@
 //! A process with one core keeps its files in `dir`, as Redis does. With more, each core has `dir/<port>/`, and the
 //! first such start moves the first core's files there. For fewer cores and another port, see `resize`.
 //!
-//! - `files`: the data files in a folder, and their move.
+//! - `files`: moves the data files of the first core.
 //! - `resize`: a start with another port or fewer cores.
 //! - `cluster_state`, `first_start`: the `nodes.conf` of all cores. Those of new cores are written all or none.
 //! - `unread`: the files that a start does not load.
@@ -19,20 +19,10 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 
 use config::{Config, durable};
-pub use files::DataFiles;
-use files::rename;
+pub(super) use files::rename;
+use recovery::{DataFiles, Operation, entries, name_of};
 
-use crate::process::CoreLocation;
-use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
-
-/// While a file of this name is in the folder of the first core, a start imports the files in `dir`. So an import that
-/// was interrupted begins again.
-const UNFINISHED_IMPORT: &str = "import-unfinished";
-
-/// The path of the file that marks an unfinished import.
-pub fn unfinished_import_mark(config: &Config, cores: &[CoreLocation]) -> PathBuf {
-    folder(config, &cores[0]).join(UNFINISHED_IMPORT)
-}
+use crate::process::folders::OWN_FOLDER_CONFIG;
 
 /// Creates and locks the folders of `count` cores and returns their names. Each folder is named after the core's port at this
 /// start, counted from `port`, and keeps that name while the process runs. A single core has no folder of its own.
@@ -86,11 +76,10 @@ fn lock(state: &Path) -> Result<(), String> {
 fn remove_unfinished(state: &Path, name: &str) {
     let is_unfinished = |file: &str| {
         let id = file.strip_prefix(name).and_then(|rest| rest.strip_prefix('.')?.strip_suffix(".tmp"));
-        id.is_some_and(|id| id.parse::<u32>().is_ok())
+        id.is_some_and(|id| id.trim_start_matches("quick.").parse::<u32>().is_ok())
     };
-    let entries = state.parent().and_then(|folder| fs::read_dir(folder).ok()).into_iter().flatten().flatten();
-    for entry in entries.filter(|entry| entry.file_name().to_str().is_some_and(is_unfinished)) {
-        let _ = fs::remove_file(entry.path());
+    for path in entries(&state.with_file_name("")).filter(|path| is_unfinished(&name_of(path))) {
+        let _ = fs::remove_file(path);
     }
 }
 
@@ -128,12 +117,12 @@ fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), St
     let is_first = !root.join(&config.cluster.config_file).is_file()
         && !homes.iter().any(|home| has_state(home) || has_data(home));
     let imports = is_first && has_data(root) && config.has_ingress() && config.ringmaster.bootstrap;
-    let mark = homes[0].join(UNFINISHED_IMPORT);
-    match (imports, mark.exists()) {
-        (true, _) => fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)),
-        // Left by a start that was refused before its cores came to be.
-        (false, true) => durable::remove(&mark),
-        (false, false) => Ok(()),
+    let first = DataFiles::of(config, &homes[0]);
+    // A start that was refused before its cores came to be may have noted one.
+    if imports != first.unfinished().is_ok_and(|noted| noted == Some(Operation::Import)) {
+        first
+            .set_unfinished(imports.then_some(Operation::Import))
+            .map_err(|e| format!("The file {}/unfinished cannot be written: {e}", homes[0].display()))?;
     }
-    .map_err(|e| format!("The file {} cannot be written: {e}", mark.display()))
+    Ok(())
 }

@@ -9,13 +9,14 @@ use std::path::{Path, PathBuf};
 use base::NodeId;
 use cluster::{Cluster, Random};
 use config::{Config, read_text};
+use recovery::DataFiles;
+use recovery::dumps::carry_over;
 use runtime::clock;
 use runtime::log::{notice, warning};
 
 use crate::process::folders::OWN_FOLDER_CONFIG;
-use crate::storage::folders::{self, DataFiles, rename};
-use crate::storage::rdb::dumps::carry_over;
-use crate::storage::rdb::recovery::complete_save;
+use crate::storage::folders::{self, rename};
+use crate::storage::recover_files;
 
 /// What stands between the port and the time in the name of a removed core's folder.
 const REMOVED: &str = ".removed-";
@@ -46,9 +47,6 @@ pub fn fit_folders(config: &Config, count: usize) -> Result<Vec<NodeId>, String>
         ));
     }
     let held = stored_cores(config);
-    complete_save(&Vec::from_iter(
-        (first..first + held).map(|port| DataFiles::of(config, &folder(root, port)).dump),
-    ))?;
     if held > count { remove_cores(config, first, count, held) } else { Ok(Vec::new()) }
 }
 
@@ -129,6 +127,8 @@ fn remove_cores(config: &Config, first: usize, count: usize, held: usize) -> Res
             first + i
         ));
     }
+    // What a crash has left can be put right only while all folders are there.
+    recover_files(config, &Vec::from_iter((first..first + held).map(|port| folder(root, port))), &cores)?;
     // The last first, so that an interrupted start leaves no gap.
     for i in (count..held).rev() {
         let aside = root.join(format!("{}{REMOVED}{}", first + i, clock::unix_ms()));

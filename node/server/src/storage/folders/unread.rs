@@ -1,31 +1,22 @@
 //! Data files that a start finds and does not load. Each is named in the log, and one that the cores would write over
 //! later is kept as `<name>.kept-<time>`.
-//!
-//! A core's folder may hold a dump and an append-only file, and `appendonly` chooses one. The other stays where it is,
-//! as in Redis, so that a start with the other setting still finds it: it is kept by hard links.
 
-use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use config::{Config, durable, reason};
+use recovery::{DataFiles, entries};
 use runtime::clock;
 use runtime::log::warning;
 
-use crate::process::CoreLocation;
-use crate::process::folders::{OWN_FOLDER_CONFIG, folder};
-use crate::storage::folders::{self, DataFiles};
+use crate::process::folders::OWN_FOLDER_CONFIG;
+use crate::storage::folders;
 
-/// Names and keeps all that `cores` will not load. Call it before they start.
-///
-/// # Errors
-/// A message: a file cannot be kept.
-pub fn review(config: &Config, cores: &[CoreLocation]) -> Result<(), String> {
-    let homes: Vec<PathBuf> = cores.iter().map(|core| folder(config, core)).collect();
-    homes.iter().try_for_each(|home| review_own(config, home))?;
+/// Names the files outside the `homes` of the cores, except those that this start `imports`.
+pub fn name_strays(config: &Config, homes: &[PathBuf], imports: bool) {
     let root = Path::new(&config.general.dir);
     let is_in_use = folders::is_locked(&root.join(&config.cluster.config_file));
-    if cores.len() > 1 && !is_in_use && !folders::unfinished_import_mark(config, cores).exists() {
+    if homes.len() > 1 && !is_in_use && !imports {
         for file in DataFiles::of(config, root).present() {
             warning!(
                 "{} is not read: with several cores, each reads its own folder. Delete it if the cores have its data. \
@@ -41,7 +32,6 @@ pub fn review(config: &Config, cores: &[CoreLocation]) -> Result<(), String> {
             warning!("{} is not read: no core of this process uses its directory", file.display());
         }
     }
-    Ok(())
 }
 
 /// Whether `folder` is named by a port, also that of a removed core, and no process uses it.
@@ -50,59 +40,10 @@ fn is_of_idle_core(folder: &Path) -> bool {
     name.parse::<u16>().is_ok() && !folders::is_locked(&folder.join(OWN_FOLDER_CONFIG))
 }
 
-fn review_own(config: &Config, home: &Path) -> Result<(), String> {
-    let files = DataFiles::of(config, home);
-    let (dump, aof) = (files.dump.display(), files.aof().map(Path::display));
-    if !files.manifest.exists() {
-        set_parts_aside(config, &files)?;
-    } else if files.old_aof.exists() && files.aof_folder.read_dir().is_ok_and(|parts| parts.count() > 1) {
-        warning!(
-            "{} is not read: it was replaced by {}",
-            files.old_aof.display(),
-            files.aof_folder.display()
-        );
-    }
-    match (config.persistence.appendonly, aof) {
-        (true, aof) if files.dump.exists() && !is_replaceable(&files.dump) => {
-            let kept = keep(&files.dump)?;
-            note_replaceable(&files.dump);
-            let kept = kept.display();
-            match aof {
-                None => {
-                    warning!("There is no append-only file yet, so {dump} is loaded. It is kept as {kept}")
-                }
-                Some(aof) => warning!(
-                    "{dump} is not read, as appendonly is yes, and may have data that {aof} lacks. It is kept as \
-                     {kept}. To load it instead, stop the server, move {aof} away, rename the kept file to {dump}, \
-                     and start again"
-                ),
-            }
-        }
-        (false, Some(aof)) => {
-            warning!("{aof} is not read, as appendonly is no. To load it instead, start with appendonly yes");
-            // A rewrite replaces the manifest, so one with a second name belongs to files that are kept already.
-            if fs::metadata(&files.manifest).is_ok_and(|manifest| manifest.nlink() == 1) {
-                warning!(
-                    "A rewrite would replace {aof}, so it is kept as {}",
-                    keep(&files.aof_folder)?.display()
-                );
-            }
-        }
-        _ => {}
-    }
-    Ok(())
-}
-
-/// Moves the parts of an append-only file whose manifest is lost. Those of a new one would get the same names.
-fn set_parts_aside(config: &Config, files: &DataFiles) -> Result<(), String> {
-    let prefix = &config.persistence.appendfilename;
-    let is_part = |path: &PathBuf| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.strip_prefix(prefix)
-            .is_some_and(|rest| rest.is_empty() || rest.contains(".base.") || rest.contains(".incr."))
-    };
-    let (parts, kept) = (entries(&files.aof_folder).filter(is_part), kept_name(&files.aof_folder));
-    for part in parts.collect::<Vec<_>>() {
+/// Moves the `parts` of an append-only file whose manifest is lost.
+pub(in crate::storage) fn set_parts_aside(files: &DataFiles, parts: &[String]) -> Result<(), String> {
+    let kept = kept_name(&files.aof_folder);
+    for part in parts.iter().map(|name| files.aof_folder.join(name)) {
         durable::create_folder(&kept)
             .and_then(|()| durable::rename(&part, &kept.join(part.file_name().unwrap_or_default())))
             .map_err(|e| cannot_keep(&part, &e))?;
@@ -120,19 +61,16 @@ fn set_parts_aside(config: &Config, files: &DataFiles) -> Result<(), String> {
 ///
 /// # Errors
 /// A message with the reason.
-pub fn set_aside(path: &Path) -> Result<(), String> {
+pub fn set_aside(path: &Path, why: &str) -> Result<(), String> {
     let kept = kept_name(path);
     durable::rename(path, &kept).map_err(|e| cannot_keep(path, &e))?;
-    warning!(
-        "{} is not read: the files of the first core are being moved there. It is kept as {}",
-        path.display(),
-        kept.display()
-    );
+    warning!("{} is not read: {why}. It is kept as {}", path.display(), kept.display());
     Ok(())
 }
 
-/// Gives a file, or the files of a folder, a second name, and returns it. Moves them where there are no hard links.
-fn keep(path: &Path) -> Result<PathBuf, String> {
+/// Gives a file, or the files of a folder, a second name, and returns it. Where there are no hard links, it copies
+/// a file, which may yet be loaded, and moves a folder.
+pub(in crate::storage) fn keep(path: &Path) -> Result<String, String> {
     let kept = kept_name(path);
     let link = || {
         if !path.is_dir() {
@@ -144,10 +82,13 @@ fn keep(path: &Path) -> Result<PathBuf, String> {
         fs::File::open(&kept)?.sync_all()
     };
     link()
-        .or_else(|_| fs::rename(path, &kept))
+        .or_else(|_| match path.is_dir() {
+            true => fs::rename(path, &kept),
+            false => fs::copy(path, &kept).and_then(|_| fs::File::open(&kept)?.sync_all()),
+        })
         .and_then(|()| durable::sync_folder_of(&kept))
         .map_err(|e| cannot_keep(path, &e))?;
-    Ok(kept)
+    Ok(kept.display().to_string())
 }
 
 /// A name beside `path` that nothing has.
@@ -162,35 +103,4 @@ fn cannot_keep(path: &Path, error: &io::Error) -> String {
         path.display(),
         reason(error)
     )
-}
-
-fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
-}
-
-/// Notes that this `dump` need not be kept: the append-only file has all its data, or it has a second name. Without the
-/// note, a start could not tell a core's own snapshot from one that was copied there or saved with `appendonly no`.
-pub fn note_replaceable(dump: &Path) {
-    // A note that is lost only costs a kept file.
-    let _ = fingerprint(dump).and_then(|text| fs::write(note_of(dump), text));
-}
-
-fn is_replaceable(dump: &Path) -> bool {
-    fingerprint(dump).is_ok_and(|text| fs::read_to_string(note_of(dump)).is_ok_and(|noted| noted == text))
-}
-
-/// The file in which [`note_replaceable`] writes.
-pub fn note_of(dump: &Path) -> PathBuf {
-    dump.with_file_name(format!(".{}.replaceable", dump.file_name().unwrap_or_default().to_string_lossy()))
-}
-
-/// The length of a dump and its checksum. With `rdbchecksum no`, the time of its last change stands in for that.
-fn fingerprint(dump: &Path) -> io::Result<String> {
-    let (file, mut checksum) = (fs::File::open(dump)?, [0; 8]);
-    let meta = file.metadata()?;
-    file.read_exact_at(&mut checksum, meta.len().saturating_sub(8))?;
-    Ok(match u64::from_le_bytes(checksum) {
-        0 => format!("{} {}.{}\n", meta.len(), meta.mtime(), meta.mtime_nsec()),
-        checksum => format!("{} {checksum:016x}\n", meta.len()),
-    })
 }

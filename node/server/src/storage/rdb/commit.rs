@@ -15,13 +15,13 @@ use base::probe::{self, Mark};
 use cluster::SlotSet;
 use config::durable::{Replacement, sync_folder_of};
 use config::reason;
+use recovery::dumps::{Dump, Holding};
+use recovery::manifest::{self, Entry};
 use runtime::allocator::uncounted;
 use runtime::clock;
 use runtime::log::warning;
 
 use crate::process::folders::lock_briefly;
-use crate::storage::rdb::dumps::{Dump, Holding};
-use crate::storage::rdb::manifest::{self, Entry};
 
 /// The file of one core in a save.
 #[derive(Debug, Clone)]

@@ -26,9 +26,6 @@ const WRITE_BYTES: usize = 1024 * 1024;
 /// During a longer pause, how often to check that the snapshot is still wanted.
 const PAUSE_STEP: Duration = Duration::from_millis(10);
 
-/// How the names of all temporary files begin.
-pub const TEMPORARY: &str = "temp-";
-
 /// Why a snapshot was not written.
 #[derive(Debug)]
 pub enum WriteError {

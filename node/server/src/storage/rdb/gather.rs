@@ -14,12 +14,12 @@ use base::Slot;
 use base::probe::{self, Mark};
 use cluster::SlotSet;
 use config::{durable, reason};
+use recovery::dumps::{Dump, Holding};
 use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::storage::rdb::dumps::{Dump, Holding};
 use crate::storage::rdb::files::write_and_rename;
 use crate::storage::rdb::load::read_slots;
 use crate::storage::rdb::ownership::{foreign_slots, has_keys_in};
@@ -74,7 +74,9 @@ pub(in crate::storage) struct Gathered {
 /// node that has begun its AOF.
 pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Option<String>) -> Gathered {
     let is_adopted = author.is_some_and(|id| id != core.borrow_mut().cluster.my_id().to_string());
-    let (own, offered) = offer_files(&mut core.borrow_mut(), is_adopted);
+    // Slots may have moved since an outdated AOF got its last write.
+    let had_other_slots = is_adopted || core.borrow_mut().aof.check_outdated();
+    let (own, offered) = offer_files(&mut core.borrow_mut(), had_other_slots);
     wait_for_siblings(core).await;
     let mut files = files_for(&core.borrow_mut(), &own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
@@ -140,7 +142,7 @@ pub fn reconcile_slots(core: &mut Core) {
 
 /// Tells the siblings of this core's files. Returns what the loaded one holds, and the slots that are safe in files
 /// when their keys are left out here.
-fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
+fn offer_files(core: &mut Core, had_other_slots: bool) -> (Holding, SlotSet) {
     let (shared, path) = (core.shared.clone(), rdb_file(&core.env));
     let stamped = Dump::at(&path);
     let (mut files, is_from_aof) = (Dump::kept_beside(&path), !core.saves.is_loaded);
@@ -152,7 +154,7 @@ fn offer_files(core: &mut Core, is_adopted: bool) -> (Holding, SlotSet) {
     }
     let mut own = Holding::whole(0, core.data.keys().all_slots_with_keys().collect());
     // Even about empty slots: a sibling may have a part of a copy, with keys that were deleted since.
-    if is_from_aof && !is_adopted && (!own.slots.is_empty() || core.data.dirty() > 0) {
+    if is_from_aof && !had_other_slots && (!own.slots.is_empty() || core.data.dirty() > 0) {
         own = Holding::whole(FROM_AOF, Slot::all().collect());
     }
     let mut offered: SlotSet =

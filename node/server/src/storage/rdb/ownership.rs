@@ -12,7 +12,6 @@ use cluster::{Cluster, Owner, SlotSet};
 
 use crate::core::Core;
 use crate::keyspace::Data;
-use crate::storage::aof::State;
 
 /// What a core has of each slot, as far as it knows.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +107,7 @@ pub fn is_in_process(cluster: &Cluster, slot: Slot) -> bool {
 /// Call this before claiming slots whose keys were copied here. Those `from_sibling` are in the last save of the process.
 pub fn store_imported_slots(core: &mut Core, from_sibling: bool) {
     core.data.add_dirty(1);
-    if !from_sibling && core.aof.state() != State::On && !core.env.config().persistence.save.is_empty() {
+    if !from_sibling && !core.aof.is_in_force() && !core.env.config().persistence.save.is_empty() {
         core.saves.schedule();
     }
 }

@@ -4,14 +4,13 @@ use std::path::PathBuf;
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
+use recovery::DataFiles;
+use recovery::dumps::Holding;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::scripts::Scripting;
-use crate::storage::aof::State;
-use crate::storage::folders::unread;
 use crate::storage::rdb::commit::SaveOutcome;
-use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb_file;
 
 /// The source code of each function library.
@@ -65,8 +64,8 @@ pub(super) fn note_save(core: &mut Core, dirty: u64, stamp: u64) {
     core.data.note_saved(dirty);
     core.saves.saved_stamp = stamp;
     core.saves.note_success(runtime::clock::unix_ms() / 1000);
-    if core.aof.state() == State::On {
-        unread::note_replaceable(&rdb_file(&core.env));
+    if core.aof.is_in_force() {
+        DataFiles::of(core.env.config(), &core.env.folder()).note_replaceable();
     }
     notice!("DB saved on disk");
 }

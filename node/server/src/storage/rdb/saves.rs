@@ -17,6 +17,7 @@ use base::probe::{self, Mark};
 use cluster::{Cluster, SlotSet};
 use commands::Error;
 use futures_lite::future;
+use recovery::dumps::Holding;
 use runtime::executor;
 use runtime::log::notice;
 
@@ -27,7 +28,6 @@ use crate::migration;
 use crate::process::env::Env;
 use crate::process::folders;
 use crate::storage::rdb::commit::{Commits, Part, Plan, SaveOutcome};
-use crate::storage::rdb::dumps::Holding;
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
 use crate::storage::rdb::ownership::{Claim, claim_of, resolve_claims};
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL, Running};

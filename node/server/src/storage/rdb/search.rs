@@ -5,8 +5,7 @@
 
 use base::Slot;
 use cluster::SlotSet;
-
-use crate::storage::rdb::dumps::Holding;
+use recovery::dumps::Holding;
 
 /// The state of the search.
 pub struct Search {

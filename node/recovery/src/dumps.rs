@@ -1,6 +1,6 @@
 //! What an RDB file says about itself ([`Holding`]), and the files that are kept beside it for their slots.
 //!
-//! A slot may have changed cores since the last save, so a start takes it from the newest file that holds it (`gather`).
+//! A slot may have changed cores since the last save, so a start takes it from the newest file that holds it.
 //! Besides the RDB files of the cores, these are the files named `dump.rdb.moved-<stamp>`: that of a core which was
 //! removed, and slots that another process has sent. The next save deletes them.
 
@@ -16,6 +16,8 @@ use config::reason;
 use rdb::format::Versions;
 use rdb::load::{Event, Loader};
 use store::types::Limits;
+
+use crate::{entries, name_of};
 
 /// What stands between the name of the RDB file and the stamp of a kept one.
 const MOVED: &str = ".moved-";
@@ -35,12 +37,12 @@ pub struct Holding {
 }
 
 /// The ranges of `slots` as words, each after a space and `prefix`.
-pub(super) fn ranges_text(slots: &SlotSet, prefix: &str) -> String {
+pub(crate) fn ranges_text(slots: &SlotSet, prefix: &str) -> String {
     slots.ranges().into_iter().map(|(first, last)| format!(" {prefix}{first}-{last}")).collect()
 }
 
 /// Adds a range of [`ranges_text`] to `slots`.
-pub(super) fn add_range(slots: &mut SlotSet, word: &str) -> Option<()> {
+pub(crate) fn add_range(slots: &mut SlotSet, word: &str) -> Option<()> {
     let (first, last) = word.split_once('-')?;
     slots.extend(Slot::new(first.parse().ok()?)?, Slot::new(last.parse().ok()?)?);
     Some(())
@@ -104,7 +106,9 @@ impl Holding {
 /// An RDB file, and what it holds.
 #[derive(Debug, Clone)]
 pub struct Dump {
+    /// The file.
     pub path: PathBuf,
+    /// What it holds.
     pub holding: Holding,
 }
 
@@ -116,21 +120,16 @@ impl Dump {
 
     /// The files that are kept for their slots beside the RDB file `path`. One that does not say which may hold any.
     pub fn kept_beside(path: &Path) -> Vec<Dump> {
-        let prefix = format!("{}{MOVED}", path.file_name().unwrap_or_default().to_string_lossy());
-        let entries = fs::read_dir(path.with_file_name(".")).into_iter().flatten().flatten();
-        let names = entries.map(|entry| entry.file_name());
-        let paths = names.filter(|name| name.to_string_lossy().starts_with(&prefix));
+        let prefix = format!("{}{MOVED}", name_of(path));
+        let paths = entries(&path.with_file_name("")).filter(|path| name_of(path).starts_with(&prefix));
         let any = |path| Dump { path, holding: Holding::whole(0, Slot::all().collect()) };
-        paths
-            .map(|name| path.with_file_name(name))
-            .map(|path| Dump::at(&path).unwrap_or_else(|| any(path)))
-            .collect()
+        paths.map(|path| Dump::at(&path).unwrap_or_else(|| any(path))).collect()
     }
 }
 
 /// The name of a file that is kept for its slots beside the RDB file `path`.
 pub fn moved_name(path: &Path, stamp: u64) -> String {
-    format!("{}{MOVED}{stamp}", path.file_name().unwrap_or_default().to_string_lossy())
+    format!("{}{MOVED}{stamp}", name_of(path))
 }
 
 /// Before the folder of the RDB file `dump` goes out of use: links the files there into `folder` as kept ones,

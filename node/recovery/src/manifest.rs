@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::SlotSet;
 
-use crate::storage::rdb::dumps::{add_range, ranges_text};
+use crate::dumps::{add_range, ranges_text};
 
 const END: &str = "end";
 
@@ -27,9 +27,17 @@ pub struct Entry {
 
 /// The path of the manifest, given that of the first core's RDB file.
 pub fn path_beside(dump: &Path) -> PathBuf {
-    let mut path = dump.as_os_str().to_owned();
-    path.push(".manifest");
-    path.into()
+    dump.with_added_extension("manifest")
+}
+
+/// The entries of that manifest, if there is one, or what is wrong with it.
+pub(crate) fn read_beside(dump: &Path) -> Result<Vec<Entry>, String> {
+    match std::fs::read(path_beside(dump)) {
+        Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(e) => Err(format!("cannot be read: {}", config::reason(&e))),
+        Ok(text) => parse(&String::from_utf8_lossy(&text))
+            .map_err(|offset| format!("is damaged or truncated at offset {offset}")),
+    }
 }
 
 /// The text of a manifest.
@@ -44,7 +52,7 @@ pub fn to_text(entries: &[Entry]) -> String {
 ///
 /// # Errors
 /// The offset of the line at which it is damaged or truncated.
-pub fn parse(text: &str) -> Result<Vec<Entry>, usize> {
+fn parse(text: &str) -> Result<Vec<Entry>, usize> {
     let (mut entries, mut offset) = (Vec::new(), 0);
     for line in text.split_inclusive('\n') {
         match &Vec::from_iter(line.trim_start_matches('\u{feff}').split_whitespace())[..] {

@@ -1,0 +1,204 @@
+//! Examines a data directory with the rules of a start (`recovery::plan`).
+//!
+//! A fault is what a start with the default settings refuses, or finds torn. The repair is the plan of a start that may cut
+//! anything off.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use aof::Anchor;
+use config::{Config, MismatchedFiles};
+use recovery::{Cut, Directory, Log, Refusal, Role, Source, Step, entries, name_of, plan};
+
+use super::mend::Change;
+use super::{Findings, beginning, homes, is_snapshot, is_state, lock, manifest_in, new_state};
+use crate::Result;
+
+/// The configuration of a server with the files in `folders`, as far as they show it.
+fn guess_config(dir: &Path, folders: &[PathBuf]) -> Config {
+    let mut config = Config::default();
+    let is_used = |name: String| {
+        !name.starts_with(recovery::TEMPORARY) && !name.contains(".kept-") && !name.contains(".moved-")
+    };
+    let paths = folders.iter().flat_map(|folder| entries(folder)).filter(|path| is_used(name_of(path)));
+    let (paths, names) = (Vec::from_iter(paths), &mut config.persistence);
+    // The usual names come first, because there may be copies beside them.
+    let manifests =
+        paths.iter().filter_map(|path| Some((name_of(path).replace(".before-sync", ""), manifest_in(path)?)));
+    if let Some((folder, manifest)) = manifests.min_by_key(|(folder, _)| *folder != names.appenddirname) {
+        (names.appendonly, names.appenddirname) = (true, folder);
+        names.appendfilename = name_of(&manifest.with_extension(""));
+    }
+    let is_dump = |path: &&PathBuf| is_snapshot(path) || recovery::dumps::Holding::of_file(path).is_some();
+    let rank =
+        |path: &&PathBuf| (!path.with_added_extension("manifest").exists(), !path.ends_with("dump.rdb"));
+    paths
+        .iter()
+        .filter(is_dump)
+        .min_by_key(rank)
+        .into_iter()
+        .for_each(|dump| names.dbfilename = name_of(dump));
+    config.general.dir = dir.display().to_string();
+    config
+}
+
+fn for_repair(mut config: Config) -> Config {
+    config.ringmaster.load_mismatched_files = MismatchedFiles::Rewind;
+    config.persistence.aof_load_corrupt_tail_max_size = u64::MAX;
+    config
+}
+
+impl Findings {
+    pub(super) fn add_directory(&mut self, dir: &Path, to: Option<u64>) -> Result<()> {
+        let folders = homes(dir);
+        let mut config = guess_config(dir, &folders);
+        let (repairing, mut states) = (for_repair(config.clone()), Vec::new());
+        for folder in &folders {
+            let mut state = new_state();
+            for path in entries(folder)
+                .filter(|path| path.is_file() && !name_of(path).starts_with(recovery::TEMPORARY))
+            {
+                if is_state(&path) {
+                    state = self.add_state(&path)?;
+                } else if is_snapshot(&path)
+                    || name_of(&path).ends_with(".aof")
+                    || path.ends_with(&config.persistence.dbfilename)
+                {
+                    self.add_file(&path, true)?;
+                }
+            }
+            states.push(state);
+        }
+        let mut directory = Directory::read(&repairing, &folders, &states, to)?;
+        // The logs of a running server are read at different moments, as if a power failure had cut them.
+        directory.boot = if self.is_stopped || lock(dir).is_ok() { directory.boot } else { 0 };
+        // A core that has lost its state gets it back from a sibling.
+        if states.iter().any(|state| state.nodes().count() > 1) {
+            let lost = directory
+                .homes
+                .iter_mut()
+                .zip(&folders)
+                .filter(|(_, it)| beginning(&it.join("nodes.conf")).is_empty());
+            lost.for_each(|(home, _)| home.role = Role::Owner);
+        }
+        let refusal = plan(&directory, &config).err();
+        config.persistence.appendonly = false;
+        let without_aof = plan(&directory, &config).err().filter(|_| repairing.persistence.appendonly);
+        self.remarks
+            .extend(without_aof.map(|why| format!("A start with appendonly no is refused. {}", why.summary)));
+        directory.homes.iter_mut().try_for_each(|home| self.add_log(&mut home.log, to))?;
+        let repair = plan(&directory, &repairing);
+        if let Ok(repair) = &repair {
+            self.add_steps(&directory, repair)?;
+            self.faults
+                .extend(refusal.map(|why| why.summary).filter(|summary| !self.faults.contains(summary)));
+            if let Some(tail) = directory.imported.as_ref().and_then(|log| log.tail.as_ref()) {
+                self.add_file(&tail.path, true)?;
+            }
+        }
+        let logs = Vec::from_iter(directory.homes.iter().map(|home| &home.log));
+        let anchors = logs.iter().filter(|log| !log.is_outdated).flat_map(|log| &log.anchor);
+        let cores = anchors.max_by_key(|anchor| anchor.run).map_or(0, |anchor| usize::from(anchor.cores));
+        let saved = directory.last_save.iter().flatten().filter(|entry| !entry.slots.is_empty()).count();
+        if folders != [dir] && cores > logs.len() {
+            self.losses
+                .push(format!("The AOF is that of {cores} cores, but the directory of a core is missing."));
+        } else if folders != [dir] && logs.len() == 1 && saved > 1 {
+            self.losses.push(format!(
+                "The RDB files are those of {saved} cores, but the directory of a core is missing."
+            ));
+        }
+        self.add_cuts(&logs, repair.map(|repair| repair.cuts), to)
+    }
+
+    /// Adds the files that a start renames, and the losses that do not keep it from starting empty.
+    fn add_steps(&mut self, directory: &Directory, plan: &recovery::Plan) -> Result<()> {
+        for (core, step) in &plan.steps {
+            let folder = &directory.homes[*core].files.aof_folder;
+            let is_log =
+                |name: &String| name.ends_with(".incr.aof") && !beginning(&folder.join(name)).is_empty();
+            match step {
+                Step::CompleteSave(path) => _ = self.add_file(path, true)?,
+                Step::SetPartsAside(parts) if parts.iter().any(is_log) => {
+                    self.losses.push(format!("The manifest of the AOF in {} is missing.", folder.display()));
+                }
+                Step::EndGoingBack => {
+                    say!("Not all cores have their new AOF. A start goes back to the files from before it.")
+                }
+                _ => {}
+            }
+        }
+        let manifest = recovery::manifest::path_beside(&directory.homes[0].files.dump);
+        if manifest.exists() && plan.sources.iter().all(|source| *source == Source::Nothing) {
+            self.losses.push(format!("The RDB files that {} lists are missing.", manifest.display()));
+        }
+        Ok(())
+    }
+
+    /// Examines an AOF without its directory.
+    pub(super) fn add_aof(&mut self, manifest: PathBuf, to: Option<u64>) -> Result<()> {
+        let config = for_repair(Config::default());
+        let mut log = Log::read_alone(&config, manifest, to);
+        self.add_log(&mut log, to)?;
+        self.add_cuts(&[&log], log.cut(&config).map(|cut| vec![cut]), to)
+    }
+
+    fn add_log(&mut self, log: &mut Log, to: Option<u64>) -> Result<()> {
+        self.files += log.files.len() + usize::from(log.base.is_some() || !log.files.is_empty());
+        if let Some(tail) = &mut log.tail {
+            self.faults.push(tail.summary());
+            // Unlike a start, a repair may drop the later files too.
+            tail.is_last = true;
+        }
+        let Some(base) = &log.base else { return Ok(()) };
+        let time = self.add_file(base, false)?.aux.get("ctime").and_then(|time| time.parse::<u32>().ok());
+        if let Some(time) = time.filter(|time| to.is_some_and(|to| to < u64::from(*time))) {
+            let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.into()));
+            self.losses
+                .push(format!("{} was written at {date}, and the AOF has no earlier state.", base.display()));
+        }
+        Ok(())
+    }
+
+    fn add_cuts(
+        &mut self,
+        logs: &[&Log],
+        cuts: std::result::Result<Vec<Cut>, Refusal>,
+        to: Option<u64>,
+    ) -> Result<()> {
+        let cuts = cuts.map_err(|why| self.losses.push(why.summary)).unwrap_or_default();
+        if to.is_some() && self.losses.is_empty() && !logs.iter().any(|log| log.has_timestamps) {
+            return Err(
+                "There is no AOF with timestamps. They are written with 'aof-timestamp-enabled yes'."
+                    .to_owned(),
+            );
+        }
+        // A start cuts what a crash has left.
+        if cuts.is_empty() || self.faults.is_empty() && !logs.iter().any(|log| log.has_later_commands) {
+            return Ok(());
+        }
+        for Cut { files, .. } in cuts.into_iter().filter(|cut| !cut.files.is_empty()) {
+            if logs.len() == 1 && logs[0].anchor.is_some() {
+                self.losses.push(
+                    "This is the AOF of one of several cores. Name the data directory with all of them."
+                        .to_owned(),
+                );
+            }
+            self.changes.push(Change::Keep { path: files[0].0.clone() });
+            self.changes.extend(files.into_iter().map(|(path, length, size)| Change::Cut {
+                path,
+                length,
+                size,
+            }));
+        }
+        // The marks that stay may tell of commands that are gone. A start does not look at those of a run that has ended.
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
+        let run = logs.iter().flat_map(|log| &log.anchor).map(|anchor| anchor.run + 1).fold(now, u64::max);
+        let shared = logs.iter().filter(|_| logs.len() > 1);
+        for (anchor, (path, _)) in shared.filter_map(|log| log.anchor.clone().zip(log.files.last())) {
+            let anchor = Anchor { run, position: 0, transaction: 0, boot: 0, ..anchor };
+            self.changes.push(Change::BeginRun { path: path.clone(), anchor });
+        }
+        Ok(())
+    }
+}
