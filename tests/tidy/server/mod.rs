@@ -1,19 +1,12 @@
-//! The layout of `node/server/src`: subjects use one another in one direction, keep their fields private, and borrow
-//! parts of the core and not all of it. ARCHITECTURE.md explains the rules.
+//! The layout of `node/server/src`: the state and the rules of subjects use one another in one direction, and their fields
+//! are private. ARCHITECTURE.md explains the layers.
 
 mod source;
 
-use crate::server::source::{File, Names};
+use std::collections::BTreeSet;
+
+use crate::server::source::{File, Item, Name, Names};
 use crate::{read, root, rust_files};
-
-/// Files that gather types of higher subjects, and may therefore name them.
-const GATHERERS: &[&str] = &["view.rs", "mesh/message.rs", "process/mod.rs"];
-
-/// Modules of a subject that hold its commands and its INFO fields. They may use any subject.
-const FRONTS: &[&str] = &["handlers", "info", "debug"];
-
-/// The subjects that may get the whole core.
-const WIRING: &[&str] = &["exec", "core", "start"];
 
 /// Values without rules of their own, such as options, results and messages, that a subject stores or passes on.
 const PLAIN_VALUES: &[&str] = &[
@@ -66,17 +59,27 @@ fn files() -> Vec<File> {
         .collect()
 }
 
-/// The subjects, lowest first, as the table in ARCHITECTURE.md has them.
-fn subjects() -> Vec<String> {
+/// The modules in the table under a heading of ARCHITECTURE.md, lowest first.
+fn layer(heading: &str) -> Vec<String> {
     let page = read(&root().join("ARCHITECTURE.md"));
-    let section = page.split("\n## ").find(|section| section.starts_with("Modules of the server"));
+    let section = page.split("\n##").find(|section| section.starts_with(&format!("# {heading}\n")));
     let rows =
         section.expect("the page has this section").lines().filter_map(|line| line.strip_prefix("| `"));
     rows.filter_map(|row| row.split('`').next().map(str::to_owned)).collect()
 }
 
+fn modules() -> Vec<String> {
+    ["Lower subjects", "Upper subjects", "Connecting modules"].map(layer).concat()
+}
+
+/// The modules of `names` that are above that of `file`.
+fn higher<'a>(modules: &[String], file: &File, names: &'a Names) -> BTreeSet<&'a str> {
+    let rank = |module: &str| modules.iter().position(|other| other == module);
+    names.iter().map(|name| name.0.as_str()).filter(|module| rank(module) > rank(file.subject())).collect()
+}
+
 fn assert_none(faults: impl IntoIterator<Item = String>, rule: &str) {
-    let faults = Vec::from_iter(Names::from_iter(faults));
+    let faults = Vec::from_iter(BTreeSet::from_iter(faults));
     assert!(faults.is_empty(), "{rule}:\n{}", faults.join("\n"));
 }
 
@@ -91,48 +94,93 @@ fn closure(mut names: Names, step: impl Fn(&Names) -> Names) -> Names {
     }
 }
 
-#[test]
-fn the_architecture_page_lists_every_subject() {
-    let folders = Names::from_iter(files().iter().map(|file| file.subject().to_owned()));
-    assert_eq!(folders, Names::from_iter(subjects()));
+fn of_core(name: &str) -> Name {
+    ("core".to_owned(), name.to_owned())
+}
+
+fn items(files: &[File]) -> impl Iterator<Item = (&File, Name, &Item)> {
+    files.iter().flat_map(|file| {
+        file.items.iter().map(move |item| (file, (file.subject().to_owned(), item.name.clone()), item))
+    })
+}
+
+/// `Core` and the types that it holds, directly or not, but not through those that are `left_out`.
+fn state(files: &[File], left_out: &[&str]) -> Names {
+    closure([of_core("Core")].into(), |state| {
+        let types = items(files).filter(|(_, name, item)| item.is_type && state.contains(name));
+        types
+            .flat_map(|(.., item)| &item.has)
+            .filter(|name| !left_out.contains(&name.1.as_str()))
+            .cloned()
+            .collect()
+    })
+}
+
+/// What the state and the rules of the upper subjects name above themselves. The rest of their code connects: it is
+/// given the core or the mesh, or a task's struct that holds one of them.
+fn upward_rules(files: &[File]) -> Vec<String> {
+    let (modules, upper, state) = (modules(), layer("Upper subjects"), state(files, &[]));
+    let connectors = closure(["Core", "Message"].map(of_core).into(), |known| {
+        let holders = items(files).filter(|(.., item)| item.is_type && !item.has.is_disjoint(known));
+        holders.map(|(_, name, _)| name).collect()
+    });
+    let mut faults = Vec::new();
+    for (file, name, item) in items(files).filter(|(_, name, _)| upper.contains(&name.0)) {
+        let connects = !item.has.is_disjoint(&connectors);
+        if connects && item.is_type && state.contains(&name) {
+            faults.push(format!("{}: {} holds the core or a message", file.path, item.name));
+        } else if !connects {
+            let named = higher(&modules, file, &item.names);
+            faults.extend(named.iter().map(|module| format!("{}: {} names {module}", file.path, item.name)));
+        }
+    }
+    faults
 }
 
 #[test]
-fn a_subject_names_only_lower_ones() {
-    let (subjects, mut faults) = (subjects(), Vec::new());
-    let rank = |subject: &str| subjects.iter().position(|other| other == subject);
-    for file in files().iter().filter(|file| !GATHERERS.contains(&file.path.as_str())) {
-        let is_front = file.path.split(['/', '.']).skip(1).any(|module| FRONTS.contains(&module));
-        for path in &file.paths {
-            let is_lower = rank(&path[0]) <= rank(file.subject())
-                || path == &["core", "Core"]
-                || path[0] == "core" && WIRING.contains(&file.subject());
-            let names_front = path[1..].iter().any(|module| FRONTS.contains(&module.as_str()));
-            let is_allowed = match is_front {
-                true => is_lower || !WIRING.contains(&path[0].as_str()),
-                false => is_lower && (!names_front || rank(file.subject()) >= rank("admin")),
-            };
-            if !is_allowed {
-                faults.push(format!("{} names {}", file.path, path.join("::")));
-            }
-        }
+fn the_architecture_page_lists_every_module() {
+    let folders = BTreeSet::from_iter(files().iter().map(|file| file.subject().to_owned()));
+    assert_eq!(folders, BTreeSet::from_iter(modules()));
+}
+
+#[test]
+fn a_lower_subject_names_nothing_above_itself() {
+    let (modules, lower, mut faults) = (modules(), layer("Lower subjects"), Vec::new());
+    for file in files().iter().filter(|file| lower.iter().any(|subject| subject == file.subject())) {
+        faults.extend(
+            higher(&modules, file, &file.names())
+                .iter()
+                .map(|module| format!("{} names {module}", file.path)),
+        );
     }
-    assert_none(faults, "a lower subject returns what is to be done, or declares a call in its host");
+    assert_none(faults, "return what is to be done, and let code that has the core do it");
+}
+
+#[test]
+fn the_state_and_the_rules_of_an_upper_subject_name_only_lower_ones() {
+    assert_none(upward_rules(&files()), "only code that is given the core may name a higher module");
+}
+
+#[test]
+fn rules_are_told_from_connecting_code() {
+    let core = "use crate::pubsub::{Held, State}; struct Core { state: State, held: Held }";
+    let subject = "use crate::{core::Core, storage::{self, Aof as Log}};
+        struct State(Log); struct Held(Task); struct Task(Rc<RefCell<Core>>);
+        impl State { fn rule(&self) { storage::save() } fn pure(&self, storage: u8) {} }
+        impl Task { fn run(&self) { storage::save() } } fn connect(core: &mut Core) { storage::save() }";
+    let faults = |core| upward_rules(&[File::parse("core.rs", core), File::parse("pubsub.rs", subject)]);
+    assert_eq!(faults(""), ["pubsub.rs: State names storage", "pubsub.rs: rule names storage"]);
+    assert!(faults(core).contains(&"pubsub.rs: Held holds the core or a message".to_owned()));
 }
 
 /// A call of a method needs no import, so the order of imports says nothing about it, unless every method stands in
-/// the subject of its type.
+/// the subject of its type. Only connecting code can call those of `Core`.
 #[test]
 fn methods_stand_in_the_subject_of_their_type() {
-    let (files, mut faults) = (files(), Vec::new());
-    for file in &files {
-        let own =
-            files.iter().filter(|other| other.subject() == file.subject()).flat_map(|other| &other.types);
-        let mut own = Names::from_iter(own.map(|one| one.name.clone()));
-        own.insert("Core".to_owned());
-        faults.extend(
-            file.extends.difference(&own).map(|name| format!("{} adds methods to {name}", file.path)),
-        );
+    let mut faults = Vec::new();
+    for file in files() {
+        let foreign = file.extends.iter().filter(|(module, _)| module != file.subject() && module != "core");
+        faults.extend(foreign.map(|(module, _)| format!("{} adds methods to a type of {module}", file.path)));
     }
     assert_none(faults, "lower subjects could call these methods unseen");
 }
@@ -140,15 +188,11 @@ fn methods_stand_in_the_subject_of_their_type() {
 #[test]
 fn the_state_of_a_subject_is_private() {
     let files = files();
-    let types = || files.iter().flat_map(|file| file.types.iter().map(move |one| (file, one)));
-    let is_state = |name: &String| !PLAIN_VALUES.contains(&name.as_str());
-    let state = closure(["Core".to_owned()].into(), |state| {
-        let held = types().filter(|(_, one)| state.contains(&one.name)).flat_map(|(_, one)| &one.holds);
-        held.filter(|name| is_state(name)).cloned().collect()
-    });
-    let private = types().filter(|(_, one)| one.name != "Core" && state.contains(&one.name));
-    let faults = private
-        .filter(|(_, one)| !one.public_fields.is_empty())
-        .map(|(file, one)| format!("{}: {} {{ {} }}", file.path, one.name, one.public_fields.join(", ")));
+    let state = state(&files, PLAIN_VALUES);
+    let faults = items(&files)
+        .filter(|(_, name, item)| name.0 != "core" && state.contains(name) && !item.public_fields.is_empty())
+        .map(|(file, _, item)| {
+            format!("{}: {} {{ {} }}", file.path, item.name, item.public_fields.join(", "))
+        });
     assert_none(faults, "other subjects use methods, not these fields");
 }

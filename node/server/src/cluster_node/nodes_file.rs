@@ -24,11 +24,11 @@ use runtime::log::warning;
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Role};
+pub use crate::cluster_node::nodes_file_state::Announcement;
 use crate::cluster_node::nodes_file_state::{HeldMessage, Synced};
 use crate::cluster_node::{ClusterNode, quick_file};
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::env::Env;
 use crate::process::folders;
 
@@ -97,8 +97,8 @@ fn write_nodes_conf(core: &mut Core, write: Write) {
 }
 
 /// Sends a message to a sibling as soon as the changes that it announces are on disk.
-pub fn send_when_saved(core: &mut Core, core_index: u16, message: impl Into<SizedMessage<Message>>) {
-    send_or_hold(core, HeldMessage::Message(core_index, message.into()));
+pub fn send_when_saved(core: &mut Core, sibling: u16, message: Announcement) {
+    send_or_hold(core, HeldMessage::Message(sibling, message));
 }
 
 /// Like [`send_when_saved`], for a packet to another node.
@@ -114,7 +114,11 @@ fn send_or_hold(core: &mut Core, held: HeldMessage) {
 
 fn send_held(core: &mut Core, held: HeldMessage) {
     match held {
-        HeldMessage::Message(core_index, message) => core.mesh.send(core_index, message),
+        HeldMessage::Message(sibling, message) => core.mesh.send(sibling, || match &message {
+            Announcement::Cluster(message) => Message::Cluster(message.clone()),
+            Announcement::Identity(id) => Message::Identity(*id),
+            Announcement::HandoverTaken(id) => Message::HandoverTaken(*id),
+        }),
         HeldMessage::Packet(link, bytes) => {
             if let Some(backlog) = core.node.bus.send(link, bytes) {
                 core.cluster.set_link_backlog(link, backlog);

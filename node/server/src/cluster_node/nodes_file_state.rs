@@ -11,8 +11,9 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::{io, mem};
 
+use base::NodeId;
 use bytes::Bytes;
-use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, Write};
+use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, SiblingMessage, Write};
 use config::durable::{Replacement, write_atomically};
 use config::{Config, reason};
 use recovery::quick;
@@ -22,16 +23,24 @@ use runtime::ring::{ClientRing, Op, Token};
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::cluster_node::ClusterNode;
 use crate::cluster_node::quick_file::{QuickFile, QuickSaves};
-use crate::core::message::Message;
-use crate::mesh::sized_message::SizedMessage;
 use crate::process::{CoreLocation, folders};
+
+/// What a sibling may learn only when `nodes.conf` has it.
+pub enum Announcement {
+    /// A message of the cluster state machine.
+    Cluster(Box<SiblingMessage>),
+    /// The new ID of this node.
+    Identity(NodeId),
+    /// The handover with this ID has succeeded.
+    HandoverTaken(NodeId),
+}
 
 /// A message that may have to wait until `nodes.conf` is on disk.
 pub(super) enum HeldMessage {
     /// Bytes for another node.
     Packet(LinkId, Bytes),
     /// A message for the sibling with this core number.
-    Message(u16, SizedMessage<Message>),
+    Message(u16, Announcement),
 }
 
 /// Progress of writing `nodes.conf`.

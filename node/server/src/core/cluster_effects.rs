@@ -12,10 +12,9 @@ use runtime::log::Level;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::cluster_node::maintenance::notify::{notify_of_failover, notify_of_slot_moves};
 use crate::cluster_node::nodes_file::{
-    save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
+    Announcement, save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
 };
 use crate::core::Core;
-use crate::core::message::Message;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
@@ -79,7 +78,7 @@ impl Core {
             }
             Effect::Sibling { to, message } => {
                 if let Some(core) = self.mesh.core_of(to) {
-                    send_when_saved(self, core, || Message::Cluster(Box::new(message.clone())));
+                    send_when_saved(self, core, Announcement::Cluster(Box::new(message)));
                 }
             }
             Effect::Connect { link, ip, port } => cluster_node::connect_link(self, link, ip, port),
@@ -262,7 +261,7 @@ impl Core {
         if self.mesh.node_id(self.env.index()) != id {
             self.mesh.set_node_id(self.env.index(), id);
             for core in self.mesh.siblings() {
-                send_when_saved(self, core, || Message::Identity(id));
+                send_when_saved(self, core, Announcement::Identity(id));
             }
             self.announce_siblings();
         }

@@ -18,7 +18,7 @@ use runtime::allocator;
 use store::{DbIndex, SlotTable};
 
 use crate::blocking::{self, Blocked};
-use crate::cluster_node::nodes_file::send_when_saved;
+use crate::cluster_node::nodes_file::{Announcement, send_when_saved};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::keyspace::Data;
@@ -201,7 +201,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     if !returned {
         let job = MigrationJob::new(name, Direction::Import, &slots, sibling, cluster.my_id());
         migration.log.begin(env, job, "success");
-        send_when_saved(core, from, || Message::HandoverTaken(name));
+        send_when_saved(core, from, Announcement::HandoverTaken(name));
         defrag::fetch_memory(core, from, numbers);
     } else if cluster.check_handover(&numbers, sibling).is_ok() {
         migration.log.end(
