@@ -1,7 +1,7 @@
 //! Ringmaster: one process with many cores, each of which is a complete master of a Redis Cluster.
 //!
 //! Each module is one subject. `core` owns their state and runs the event loop, and `exec` takes a request through
-//! them. ARCHITECTURE.md lists the subjects in their order, and `view` explains how they borrow state.
+//! them. ARCHITECTURE.md lists their layers.
 
 mod admin;
 mod blocking;

@@ -4,6 +4,7 @@
 mod source;
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use crate::server::source::{File, Item, Name, Names};
 use crate::{read, root, rust_files};
@@ -45,7 +46,9 @@ const PLAIN_VALUES: &[&str] = &[
     "Wait",
 ];
 
-fn files() -> Vec<File> {
+static FILES: LazyLock<Vec<File>> = LazyLock::new(read_files);
+
+fn read_files() -> Vec<File> {
     let source = root().join("node/server/src");
     let parse = |path: &std::path::PathBuf| {
         File::parse(&path.strip_prefix(&source).expect("a file of the server").to_string_lossy(), &read(path))
@@ -139,14 +142,14 @@ fn upward_rules(files: &[File]) -> Vec<String> {
 
 #[test]
 fn the_architecture_page_lists_every_module() {
-    let folders = BTreeSet::from_iter(files().iter().map(|file| file.subject().to_owned()));
+    let folders = BTreeSet::from_iter(FILES.iter().map(|file| file.subject().to_owned()));
     assert_eq!(folders, BTreeSet::from_iter(modules()));
 }
 
 #[test]
 fn a_lower_subject_names_nothing_above_itself() {
     let (modules, lower, mut faults) = (modules(), layer("Lower subjects"), Vec::new());
-    for file in files().iter().filter(|file| lower.iter().any(|subject| subject == file.subject())) {
+    for file in FILES.iter().filter(|file| lower.iter().any(|subject| subject == file.subject())) {
         faults.extend(
             higher(&modules, file, &file.names())
                 .iter()
@@ -158,7 +161,7 @@ fn a_lower_subject_names_nothing_above_itself() {
 
 #[test]
 fn the_state_and_the_rules_of_an_upper_subject_name_only_lower_ones() {
-    assert_none(upward_rules(&files()), "only code that is given the core may name a higher module");
+    assert_none(upward_rules(&FILES), "only code that is given the core may name a higher module");
 }
 
 #[test]
@@ -178,7 +181,7 @@ fn rules_are_told_from_connecting_code() {
 #[test]
 fn methods_stand_in_the_subject_of_their_type() {
     let mut faults = Vec::new();
-    for file in files() {
+    for file in FILES.iter() {
         let foreign = file.extends.iter().filter(|(module, _)| module != file.subject() && module != "core");
         faults.extend(foreign.map(|(module, _)| format!("{} adds methods to a type of {module}", file.path)));
     }
@@ -187,9 +190,8 @@ fn methods_stand_in_the_subject_of_their_type() {
 
 #[test]
 fn the_state_of_a_subject_is_private() {
-    let files = files();
-    let state = state(&files, PLAIN_VALUES);
-    let faults = items(&files)
+    let state = state(&FILES, PLAIN_VALUES);
+    let faults = items(&FILES)
         .filter(|(_, name, item)| name.0 != "core" && state.contains(name) && !item.public_fields.is_empty())
         .map(|(file, _, item)| {
             format!("{}: {} {{ {} }}", file.path, item.name, item.public_fields.join(", "))

@@ -4,7 +4,7 @@
 //!
 //! - `report`: the commands whose replies are merged across cores, INFO among them.
 //! - `info`, `memory`: the sections of INFO; MEMORY.
-//! - `config`: CONFIG. It has the core apply a new configuration through [`config::Reconfigure`].
+//! - `config`, `hotkeys`, `slot_stats`: CONFIG, HOTKEYS and CLUSTER SLOT-STATS.
 //! - `debug`: the table of DEBUG. Most subcommands are in the `debug` module of their subject.
 //! - `command`, `help`: COMMAND and the HELP subcommands, from the command table.
 //! - `server`, `modules`: TIME, SHUTDOWN and LOLWUT; MODULE.

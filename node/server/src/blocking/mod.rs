@@ -10,8 +10,8 @@
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
 //! - `claims`: how a pop on several cores waits and is served without such a transaction.
-//! - `serve`: blocks a command, and runs it again ([`ServeBlocked`]).
-//! - `unblock`: ends a wait and sends its reply ([`Unblock`]).
+//! - `serve`: blocks a command, and runs it again.
+//! - `unblock`: ends a wait and sends its reply.
 //! - `moving`: what happens to a wait when its slot moves.
 //! - `restore_offload`: a RESTORE that waits until a helper thread has decoded its value.
 

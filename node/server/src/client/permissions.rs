@@ -120,9 +120,7 @@ impl AccessControl {
         let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &command, args);
         !command.reads_unnamed_keys() || self.users.by_id(user).is_some_and(may)
     }
-}
 
-impl AccessControl {
     /// The user of a session, with its present rules.
     pub fn user_of(&self, clients: &Clients, session: SessionId, user: Option<UserId>) -> Option<Arc<User>> {
         match clients.of(session) {

@@ -71,9 +71,7 @@ impl Clients {
             self.resumed_pushes.begin(client);
         }
     }
-}
 
-impl Clients {
     /// Sends the message that `write` writes to a client of this core. Does nothing if the client is gone.
     pub fn push_to_client(
         &mut self,

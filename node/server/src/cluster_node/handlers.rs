@@ -12,10 +12,9 @@ use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::migration::{Migration, await_other_holder, note_listed_keys};
+use crate::migration::{await_other_holder, note_listed_keys};
 use crate::process::session::SessionId;
-use crate::propagation::batch::DatabaseSpan;
-use crate::replication::{Replication, Wait, WaitKind};
+use crate::replication::{Wait, WaitKind};
 use crate::telemetry::Fields;
 use crate::{migration, replication, route};
 
@@ -110,7 +109,7 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if matches!(call.kind, ServerCommand::ClusterSetslot)
         && let Ok(slot) = slot_argument(call, 2)
     {
-        check_not_migrating(&core.migration, slot)?;
+        core.migration.check_not_migrating(slot)?;
         // A command of the master on several keys of that slot could not run.
         if core.data.is_imported() && (call.args.is(3, "migrating") || call.args.is(3, "importing")) {
             return Err(Error::new(
@@ -161,15 +160,6 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Refuses SETSLOT for a slot that is being migrated as a whole. The target would serve a part of its keys, or delete
-/// those that MIGRATE has brought.
-fn check_not_migrating(migration: &Migration, slot: Slot) -> CommandResult {
-    if migration.is_importing(slot) {
-        return Err(Error::new("ERR Slot import in progress."));
-    }
-    if migration.is_exporting(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
-}
-
 /// Refuses to move a slot key by key if it has keys in a database that only the ingress can select. MIGRATE would not
 /// reach them, and they would be deleted when the target claims the slot.
 fn check_reachable(keys: &Databases, slot: Slot, cluster_databases: u32) -> CommandResult {
@@ -203,7 +193,7 @@ fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> R
     let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
     let keys = core.data.keys().total_in_slot(slot) as u64;
     core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
-    stream_set_slot(&mut core.replication, slot, action);
+    core.replication.stream_set_slot(slot, action);
     let replicas = core.replication.replicas().applying_set_slot();
     let is_party = core.cluster.serves(slot)
         || core.cluster.importing_from(slot).is_some()
@@ -251,15 +241,6 @@ fn handover_target(core: &Core, call: &Call<'_>) -> Option<(Slot, u16)> {
         .then_some((slot, sibling))
 }
 
-/// Sends a SETSLOT to the replicas, if they follow it.
-pub fn stream_set_slot(replication: &mut Replication, slot: Slot, action: SetSlot) {
-    if replication.streams_set_slot() {
-        let (line, mut command) = (format!("CLUSTER SETSLOT {slot} {action}"), Vec::new());
-        resp::write_command(&mut command, Vec::from_iter(line.split(' ').map(str::as_bytes)).into_iter());
-        replication.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
-    }
-}
-
 /// Executes SETSLOT for `session` after the replicas have acknowledged it.
 ///
 /// # Errors
@@ -267,7 +248,7 @@ pub fn stream_set_slot(replication: &mut Replication, slot: Slot, action: SetSlo
 pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) -> Result<(), Error> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-        check_not_migrating(&core.migration, slot)?;
+        core.migration.check_not_migrating(slot)?;
     }
     let client = cluster::Client { description: "", is_master: false };
     let answer = run_on_cluster(core, &words, client);

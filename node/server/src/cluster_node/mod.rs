@@ -1,6 +1,5 @@
 //! A core as a cluster node: the I/O and the commands around the state machine in the crate `cluster`.
 //!
-//! - `route`: decides whether a command runs on this node, and builds all redirections.
 //! - `bus`: the links to other nodes. `access`: who may use them.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
 //! - `quick_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
@@ -10,7 +9,7 @@
 //! - `standalone`: the commands that `ingress-standalone` refuses.
 //! - `info`, `debug`: the INFO fields and the DEBUG subcommands.
 //!
-//! What the state machine decides concerns many subjects, so the core applies it: see [`ClusterEvents`].
+//! What the state machine decides concerns many subjects, so `core::cluster_effects` applies it.
 
 mod access;
 pub mod bus;

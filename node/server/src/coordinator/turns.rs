@@ -30,7 +30,7 @@ impl Turns {
 }
 
 impl Coordinator {
-    /// See [`Core::take_turn`](crate::coordinator::Coordinate::take_turn).
+    /// See [`Core::take_turn`].
     pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId, cores: &CoreSet) -> bool {
         let is_granted = match self.has_turn {
             true => turns.claims().widen(session.core, cores),

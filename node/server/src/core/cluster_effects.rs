@@ -87,9 +87,7 @@ impl Core {
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
             Effect::DeleteKeys(_) | Effect::ReportKeys { .. } if self.loading.is_loading() => {}
             Effect::ReportKeys { to, slot } => migration::report_keys(self, to, slot),
-            Effect::ReplicateSetSlot(slot, action) => {
-                cluster_node::handlers::stream_set_slot(&mut self.replication, slot, action)
-            }
+            Effect::ReplicateSetSlot(slot, action) => self.replication.stream_set_slot(slot, action),
             Effect::DeleteKeys(slots) => {
                 // A slot that was taken by force. No other core has these keys.
                 if slots.iter().any(|slot| {

@@ -231,7 +231,7 @@ impl EventLoop {
         let wait = match self.time_to_wait(&mut core) {
             Duration::ZERO => Wait::No,
             limit => {
-                beat(&mut *core, limit);
+                beat(&mut core, limit);
                 let (wanted, window) = core.scheduler.coalescing(&core.env);
                 Wait::For { wanted, window, limit }
             }

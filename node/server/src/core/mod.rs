@@ -7,7 +7,8 @@
 //! - `event_loop` and `cron` call each subject in turn.
 //! - `messages` and `cluster_effects` pass on what siblings and the cluster state machine ask for.
 //! - `lifecycle` tells the subjects about a new configuration, a closed client, or the end of a pause or a script.
-//! - `hosts` answers the calls that lower subjects make to higher ones.
+//! - `message` and `shared` gather what the subjects send to their siblings, and what they share with them.
+//! - `tls_reload` reads changed certificates.
 
 mod cluster_effects;
 pub mod cron;
@@ -63,7 +64,7 @@ use crate::storage::{Aof, LoadState, Saves};
 use crate::telemetry::Telemetry;
 use crate::tracking::Tracking;
 
-/// The whole state of one core. Each field is a part that views can borrow by its name; see [`crate::view`].
+/// The whole state of one core. Each field belongs to one subject, which keeps its content private.
 pub struct Core {
     /// Reference to itself, for the tasks it starts.
     own: Weak<RefCell<Core>>,
@@ -166,7 +167,7 @@ impl Core {
         core.borrow_mut().own = Rc::downgrade(core);
     }
 
-    /// Starts a task. It gets the same host as its starter, and must not keep it borrowed across an `await`.
+    /// Starts a task. It gets the core, and must not keep it borrowed across an `await`.
     pub fn spawn<T>(&self, task: impl FnOnce(Rc<RefCell<Core>>) -> T + 'static)
     where
         T: Future<Output = ()> + 'static,

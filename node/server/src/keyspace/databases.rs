@@ -43,9 +43,7 @@ impl Data {
             watch.written(self.keys.selected(), key);
         }
     }
-}
 
-impl Data {
     /// Refuses MOVE or COPY into another database while MIGRATE has moved the slot in part: the key there may be on the
     /// other node.
     pub fn check_other_database(

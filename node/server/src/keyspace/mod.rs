@@ -3,7 +3,7 @@
 //! - `data`: [`Data`], which holds the keys and the effects of the running command.
 //! - `databases`, `deletion`, `expiry`: the changes that no data command makes.
 //! - `indexes`: the search indexes on the keys.
-//! - `route`: routes a command by the keys that this core has.
+//! - `route`: what routing must know about the keys.
 //! - `snapshots`, `long_replies`: readers that must see the keys as they were at one moment.
 //! - `watch`: the keys under WATCH.
 //! - `digest`, `info`: DEBUG DIGEST and the INFO fields.

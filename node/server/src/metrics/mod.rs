@@ -1,7 +1,6 @@
 //! The metrics port: an HTTP server for Prometheus, and a dashboard with live values and hot keys.
 //!
-//! One core serves the port and asks the others for their values. It only reads, through the INFO views of the subjects
-//! and through [`Observer`], and makes no calls upwards.
+//! One core serves the port and asks the others for their values.
 //!
 //! - `serve`, `http`: accepts connections, checks permissions and answers; parses requests.
 //! - `collect`, `questions`: asks all cores; the questions and their answers.

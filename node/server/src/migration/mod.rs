@@ -1,6 +1,6 @@
 //! Moves keys and slots to other cores and other nodes.
 //!
-//! There are three ways to move them, each with a host of its own:
+//! There are three ways to move them:
 //!
 //! - `migrate`: MIGRATE sends single keys to another server.
 //! - `atomic`: CLUSTER MIGRATESLOTS copies whole slots to another node, which then claims them.
@@ -11,8 +11,6 @@
 //! has the commands, and `info` the INFO field.
 //!
 //! The rest of the server asks [`Migration`] whether a key or a slot is on its way, and gives it the log of its writes.
-//! This subject borrows the keys, the cluster state and the mesh. It calls upwards only to run the commands of an
-//! import and to learn of a shutdown, besides resuming commands and blocked clients that have waited for it.
 
 mod atomic;
 mod balance;
@@ -29,8 +27,8 @@ mod wire;
 
 use base::{NodeId, Slot, key_slot};
 use cluster::SlotSet;
-use commands::Args;
 use commands::table::{CommandRef, Flags};
+use commands::{Args, CommandResult, Error};
 use store::Databases;
 
 pub use self::atomic::{
@@ -198,5 +196,14 @@ impl Migration {
     /// Closes the connections of MIGRATE that were idle for too long.
     pub fn close_idle_connections(&mut self, now_ms: u64) {
         self.migrate.idle_connections.close_idle(now_ms);
+    }
+
+    /// Refuses SETSLOT for a slot that is being migrated as a whole. The target would serve a part of its keys, or delete
+    /// those that MIGRATE has brought.
+    pub fn check_not_migrating(&self, slot: Slot) -> CommandResult {
+        if self.is_importing(slot) {
+            return Err(Error::new("ERR Slot import in progress."));
+        }
+        if self.is_exporting(slot) { Err(Error::new("ERR Slot export in progress.")) } else { Ok(()) }
     }
 }

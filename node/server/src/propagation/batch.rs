@@ -1,7 +1,7 @@
 //! The batch of commands to propagate: what a transaction, a script or a single command did, as RESP.
 //!
 //! Replicas and the append-only file must apply a batch as a whole, so a batch of several commands is enclosed in MULTI
-//! and EXEC. `Propagate` says when a batch begins and ends.
+//! and EXEC. `writes::propagate` says when a batch begins and ends.
 //!
 //! A command is encoded once, whoever reads it. The batch notes for each its database and its targets: a script can
 //! exclude some (`redis.set_repl`), and the replicas of the process do not see keys move between its cores.

@@ -145,9 +145,7 @@ impl Propagation {
             self.batch.add(db, words, targets, self.step.unwrap_or(0));
         }
     }
-}
 
-impl Propagation {
     /// Adds a command for the selected database to the open batch.
     pub fn add_words(&mut self, data: &Data, words: &[&[u8]]) {
         let (db, targets) = (data.keys().selected(), self.propagate_to);

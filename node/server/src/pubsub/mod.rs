@@ -7,8 +7,6 @@
 //! - `notify`: keyspace notifications.
 //! - `monitor`: MONITOR.
 //! - `handlers`, `replies`: the commands.
-//!
-//! Messages go out through [`Publisher`]. The subject makes no calls upwards of its own.
 
 mod cross_core;
 mod deliver;

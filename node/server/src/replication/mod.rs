@@ -21,9 +21,6 @@
 //!
 //! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
 //! INFO fields in `info`.
-//!
-//! Each file declares a view of the parts that it borrows. The calls to other subjects are those of [`ApplyHost`],
-//! [`LinkHost`] and [`WaitHost`].
 
 mod accept;
 mod apply;

@@ -1,8 +1,10 @@
 //! What a move of slots or keys needs from the replicas of a master.
 
-use cluster::{Cluster, MoveNote, SlotSet};
+use base::Slot;
+use cluster::{Cluster, MoveNote, SetSlot, SlotSet};
 use commands::Args;
 
+use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Scope};
 
 /// A note is a request for an acknowledgement with further arguments, which Redis and Valkey ignore.
@@ -58,6 +60,15 @@ impl Replication {
         let words = [&NOTE[..], &[&text]].concat();
         resp::write_command(&mut command, words.iter().map(|word| word.as_bytes()));
         self.feed_control(Scope::Core, &command);
+    }
+
+    /// Sends a SETSLOT to the replicas, if they follow it.
+    pub fn stream_set_slot(&mut self, slot: Slot, action: SetSlot) {
+        if self.streams_set_slot() {
+            let (line, mut command) = (format!("CLUSTER SETSLOT {slot} {action}"), Vec::new());
+            resp::write_command(&mut command, Vec::from_iter(line.split(' ').map(str::as_bytes)).into_iter());
+            self.feed(&[resp::Segment::Bytes(&command)], DatabaseSpan::default());
+        }
     }
 }
 

@@ -202,9 +202,7 @@ impl Replication {
         };
         self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
     }
-}
 
-impl Replication {
     /// The offset up to which this node's append-only file is fsynced; `None` without one.
     fn synced_offset(&self, aof: &Aof) -> Option<u64> {
         aof.synced_offset(self.offset())

@@ -4,7 +4,6 @@
 //!
 //! - `coalesce`: how long a busy core waits for more requests (`coalesce-usec`).
 //! - `idle_sleep`: the long sleep of the background task on an idle core.
-//! - `tasks`: starting tasks.
 
 pub mod coalesce;
 pub mod idle_sleep;

@@ -3,7 +3,7 @@
 //! To other clients a script is one command: no other command runs while it does, no key expires, and its
 //! writes are propagated as one batch.
 //!
-//! - This file: [`Scripting`], the Lua engine with the script that runs, and [`RunScripts`], what a script needs.
+//! - This file: [`Scripting`], the Lua engine with the script that runs.
 //! - `prepare` finds and starts a script, `drive` answers its steps, and `nested` checks and runs its commands.
 //! - `running`: the state of one script. `resume`: a script that was suspended.
 //! - `summary`: which keys the text of a script shows. `reach`: which slots a request can use, and `confined`: which

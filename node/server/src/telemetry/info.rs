@@ -154,9 +154,7 @@ impl Telemetry {
     pub fn errors(&self) -> ErrorCounts {
         ErrorCounts(self.stats.errors_by_code.clone())
     }
-}
 
-impl Telemetry {
     /// The time spent in iterations of the event loop.
     pub fn iteration_seconds(&self) -> f64 {
         self.stats.loop_stats.nanoseconds as f64 / 1e9

@@ -1,12 +1,12 @@
 //! The statistics and logs of a core: the data behind INFO, LATENCY, COMMANDLOG, HOTKEYS, CLUSTER SLOT-STATS and the
 //! metrics.
 //!
-//! Other subjects report events by the methods of [`Telemetry`], which need at most the environment. Nothing here calls
-//! upwards; only the commands (`handlers`) read other subjects.
+//! Other subjects report events by the methods of [`Telemetry`], which need at most the environment.
 //!
 //! - `record`, `counters`: the methods that count commands, and those that count other events.
 //! - `stats`, `loop_stats`, `run_times`, `cpu`, `ways`: the counters.
-//! - `commandlog`, `hotkeys`, `latency`, `slot_stats`: one feature each, with its commands.
+//! - `commandlog`, `hotkeys`, `latency`, `slot_stats`: one feature each. The commands of the second and the last are in
+//!   `admin`.
 //! - `secrets`: hides passwords in commands that are shown to others.
 //! - `fields`, `value`, `sample`: the forms in which all subjects state their INFO fields and metrics.
 //! - `info`: the INFO fields and metrics of the counters.

@@ -8,7 +8,7 @@
 //! command runs. A client of the ingress port reads keys of all cores. The core that has a key remembers the client,
 //! and notifies the core that holds the connection, which knows the client's settings.
 //!
-//! - `invalidate`: sends the messages, through [`Invalidator`].
+//! - `invalidate`: sends the messages.
 //! - `remote`, `broadcast`: the same for clients of other cores.
 //! - `handlers`: the commands.
 //!

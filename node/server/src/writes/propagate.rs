@@ -11,8 +11,8 @@ use crate::propagation::batch::{AOF, CORE_REPLICAS};
 use crate::route;
 
 impl Core {
-    /// Hands the commands of the batch to the targets of this core. Only this trait calls it.
-    pub fn feed_targets(&mut self) {
+    /// Hands the commands of the batch to the targets of this core.
+    fn feed_targets(&mut self) {
         // MIGRATE may have brought the key, or its source may have just deleted it.
         if self.cluster.has_open_slots() && !self.propagation.is_sharing() {
             self.propagation.journal_mut().fence(self.mesh.gates());

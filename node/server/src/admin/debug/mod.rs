@@ -38,7 +38,7 @@ struct Row {
     run: Run,
 }
 
-/// What runs a subcommand. Those that need state are called by [`debug`], each with the parts that it uses.
+/// What runs a subcommand. Those that need state are called by [`debug`].
 #[derive(Clone, Copy)]
 enum Run {
     /// A function that needs nothing of the core.

@@ -88,9 +88,7 @@ impl Maintenance {
             ended: ends.then(|| moved.iter().map(|(to, slots)| (*to, ranges(slots))).collect()),
         })
     }
-}
 
-impl Maintenance {
     /// Turns the notifications for `session` on or off.
     pub(super) fn switch_notices(&mut self, cluster: &Cluster, session: SessionId, on: bool) {
         match on {

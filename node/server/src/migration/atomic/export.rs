@@ -39,7 +39,7 @@ pub fn begin_export(core: &mut Core, slots: SlotSet, target: NodeId, asked: Opti
         let task = Task { core, name, slots: numbers, target, is_paused: Cell::new(false) };
         let mut duplicated_bytes = 0;
         let outcome = task.run(asked, &mut duplicated_bytes).await;
-        end_export(&mut *task.core.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
+        end_export(&mut task.core.borrow_mut(), name, &task.slots, task.is_paused.get(), outcome);
         task.await_freeing(duplicated_bytes).await;
     });
 }

@@ -1,4 +1,4 @@
-//! What a subject needs to have a command checked and run, without depending on `exec`.
+//! What a command asks for before it runs, and what can be in its way. `exec::admission` decides.
 
 use commands::Error;
 use commands::table::{CommandRef, Flags};
