@@ -293,3 +293,82 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
     expect(&mut client, "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC", "*[+OK, job]");
     wait_until("the status says so", || state().contains("synchronous_replication:cross-slot"));
 }
+
+const TAGGED: [&str; 2] = ["--ingress-parallel-scripts", "tagged"];
+
+/// Counts its declared key and one that begins with its argument.
+const BUILDS_KEY: &str =
+    r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1] .. 'built')" 1"#;
+
+/// Runs requests with known keys on both cores. They leave the slot of `b` alone, and each writes one slot.
+fn assert_nothing_is_serialized(server: &Server) {
+    let declared = r#"EVAL "repeat redis.call('get', KEYS[2]) until 1 return redis.call('incr', KEYS[1])" 2"#;
+    for client in &mut [server.client_on(0), server.client_on(1)] {
+        for (request, reply) in [
+            ("MULTI;GET c;RPUSH {a}list 1;EXEC", "*["),
+            ("LMOVE {a}list {a}other LEFT LEFT", "1"),
+            ("BRPOP {c}list {a}other 0", "*[{a}other, 1]"),
+            ("WATCH a c;MULTI;INCR c;EXEC", "*[:"),
+            ("SCAN 4000", "*["),
+            (&format!("{declared} a c"), ":"),
+            (&format!("{declared} a {{a}}2"), ":"),
+            (&format!("{BUILDS_KEY} {{a}}n {{a}}"), ":"),
+            (&format!("SET {{c}}built 0;{BUILDS_KEY} {{c}}n {{c}};GET {{c}}built"), "1"),
+        ] {
+            // On the ingress, INFO itself takes the lock while slots move.
+            let locks =
+                || [0, 1].map(|core| server.core(core).info("ringmaster_coordinator_lock_acquisitions"));
+            let before = locks();
+            expect(client, request, reply);
+            assert_eq!(locks(), before, "{request}");
+        }
+    }
+}
+
+#[test]
+fn known_keys_take_no_lock_beside_an_open_slot() {
+    let server = patient_server(&[&TAGGED[..], &["--maxmemory", "1gb"]].concat());
+    open_slot(&mut server.core(0), &mut server.core(1));
+    assert_nothing_is_serialized(&server);
+    for keys in ["{b}n {b}1", "{a}n {b}2"] {
+        expect(&mut server.client(), &format!("{BUILDS_KEY} {keys}"), ":1");
+    }
+}
+
+#[test]
+fn an_export_lets_tagged_scripts_run_and_waits_for_them_before_its_pause() {
+    let server = patient_server(&[&TAGGED[..], &["--cluster-node-timeout", "60000"]].concat());
+    let ((other, id), mut caller) = (join(&server), server.client_on(1));
+    other.freeze();
+    expect(&mut server.core(0), &format!("CLUSTER MIGRATESLOTS SLOTSRANGE {SLOT} {SLOT} NODE {id}"), "+OK");
+    assert_nothing_is_serialized(&server);
+    let slow =
+        BUILDS_KEY.replace("return", "redis.log(redis.LOG_WARNING, 'debited') for i = 1, 6e7 do end return");
+    send(&mut caller, &format!("{slow} {{a}}n {{b}}"));
+    wait_until("the script has written", || server.process.log().contains("debited"));
+    other.thaw();
+    assert_eq!(next(&mut caller), ":1");
+    wait_until("the key has moved", || ask(&other, "GET {b}built") == "1");
+}
+
+#[test]
+fn a_script_waits_for_the_synchronous_replicas_of_other_cores_only_if_it_leaves_its_tag() {
+    let patience = ["--synchronous-replication-timeout", "60000"];
+    let server =
+        patient_server(&[TAGGED, SYNCHRONOUS, patience, ["--cluster-node-timeout", "60000"]].concat());
+    let replica = add_replica(&server, &SYNCHRONOUS);
+    wait_until("it is in sync", || {
+        ask(&server.process, "CLUSTER INFO").contains("synchronous_replication:ok")
+    });
+    assert_nothing_is_serialized(&server);
+    let (mut caller, mut other) = (server.client_on(1), server.client_on(1));
+    replica.freeze();
+    expect(&mut other, &format!("DEL {{a}}n;{BUILDS_KEY} {{a}}n {{a}}"), ":");
+    send(&mut caller, &format!("{BUILDS_KEY} {{a}}n {{b}};INCR {{a}}n"));
+    wait_until("the script has run", || other.line("GET {a}n").text() != "1");
+    // The next command of its client waits for its reply.
+    (0..20).for_each(|_| expect(&mut other, "GET {a}n", "2"));
+    replica.thaw();
+    assert_eq!([next(&mut caller), next(&mut caller)], [":1", ":3"]);
+    assert!(ask(&server.process, "CLUSTER INFO").contains("synchronous_replication:cross-slot"));
+}

@@ -121,3 +121,16 @@ fn the_rules_of_a_user_apply_with_one_core_and_with_many() {
         expect(client, "GET {a}n;GET {b}n;GET c", "-NOPERM");
     }
 }
+
+#[test]
+fn the_first_eval_of_a_script_takes_no_lock_and_needs_permission() {
+    let server = Server::start(4, &TAGGED);
+    let (client, stranger) = (&mut server.client_on(1), &mut server.client());
+    expect(stranger, "ACL SETUSER u on nopass;AUTH u any;EVAL return 1 a", "-NOPERM");
+    assert_eq!(client.info("number_of_cached_scripts"), "0");
+    let before = lock_count(client);
+    for tag in ["{a}", "{b}", "{c}"] {
+        expect(client, &format!("EVAL \"{COUNT}\" 1 {tag}n {tag} 0"), ":1");
+    }
+    assert_eq!(lock_count(client), before);
+}

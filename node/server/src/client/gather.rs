@@ -7,6 +7,14 @@ use resp::{ParsedReply, Proto, Reply, ReplyHeader, parse_header};
 /// The error of a core that runs no script, in reply to SCRIPT KILL.
 const NOT_BUSY: &[u8] = b"-NOTBUSY ";
 
+/// The first byte of a [`confirmation`]. No reply begins with it.
+pub(super) const CONFIRMATION: u8 = 0;
+
+/// The answer of each of so many `cores` for which a reply must wait. One of them sends that reply afterwards.
+pub fn confirmation(cores: u16) -> Reply {
+    Reply::from_encoded([&[CONFIRMATION][..], &cores.to_le_bytes()].concat(), Proto::default())
+}
+
 /// How the parts become one reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReplyMerge {
@@ -76,6 +84,7 @@ impl PartialReply {
                     self.error = Some(part.to_vec());
                 }
             }
+            Some(&CONFIRMATION) => {}
             _ => self.add_success(part),
         }
         (self.missing == 0).then(|| self.merged(proto))

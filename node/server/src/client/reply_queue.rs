@@ -13,7 +13,7 @@ use base::Slot;
 use resp::{Mark, Proto, Reply};
 
 use crate::client::assembly::Assembly;
-use crate::client::gather::PartialReply;
+use crate::client::gather::{CONFIRMATION, PartialReply, ReplyMerge};
 use crate::client::pending_report::{PendingReport, ReportPart};
 
 /// An entry of the queue.
@@ -179,7 +179,7 @@ impl ReplyQueue {
     pub fn release_next(&mut self, reply_seq: u32, resp: &[u8], own: &Reply) -> bool {
         let is_next =
             reply_seq == self.first_seq && matches!(self.entries.front(), Some(ReplyEntry::Pending));
-        if !is_next || !self.muted.is_empty() {
+        if !is_next || !self.muted.is_empty() || matches!(resp, [CONFIRMATION, _, _]) {
             return false;
         }
         self.ready.raw(resp);
@@ -204,6 +204,12 @@ impl ReplyQueue {
     /// Stores a reply, or a part of one, in its entry.
     pub fn fill(&mut self, reply_seq: u32, resp: &[u8], proto: Proto) {
         let at = reply_seq.wrapping_sub(self.first_seq) as usize;
+        if let (&[CONFIRMATION, low, high], Some(entry @ ReplyEntry::Pending)) =
+            (resp, self.entries.get_mut(at))
+        {
+            let parts = usize::from(u16::from_le_bytes([low, high])) + 1;
+            *entry = ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::FirstSuccess, parts)));
+        }
         match self.entries.get_mut(at) {
             Some(entry @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *entry = ReplyEntry::done(resp),
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),

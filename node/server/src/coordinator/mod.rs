@@ -106,6 +106,8 @@ pub struct Coordinator {
     postponed: BTreeSet<u16>,
     /// The process counts this core among those that hold back writes.
     holds_writes: bool,
+    /// The process counts this core among those that could stop a script.
+    stops_scripts: bool,
     /// The process counts this core among those that refuse some commands.
     refuses: bool,
     /// The process counts this core among those with replicas.
@@ -226,6 +228,14 @@ impl Coordinator {
     pub fn publish_replicas(&mut self, process: &Process, has_replicas: bool) {
         if mem::replace(&mut self.has_replicas, has_replicas) != has_replicas {
             process.count_core_with_replicas(has_replicas);
+        }
+    }
+
+    /// See [`Process::any_core_stops_scripts`].
+    #[inline]
+    pub fn publish_stop(&mut self, process: &Process, stops_scripts: bool) {
+        if mem::replace(&mut self.stops_scripts, stops_scripts) != stops_scripts {
+            process.count_stopping_core(stops_scripts);
         }
     }
 

@@ -122,6 +122,7 @@ impl Core {
             return Ok(());
         }
         self.coordinator.publish_obstacles(&process, true, self.coordinator.refuses);
+        self.coordinator.publish_stop(&process, true);
         if self.coordinator.in_transaction() || self.propagation.in_batch() || !has_siblings(self) {
             return Ok(());
         }

@@ -85,12 +85,18 @@ impl Core {
         if !self.env.process().has_ingress() {
             return;
         }
-        let holds = self.pause.until_ms(self.env.now_ms()).is_some()
+        let is_paused = self.pause.until_ms(self.env.now_ms()).is_some();
+        let holds = is_paused
             || self.migration.may_hold_writes()
             || self.migration.importing_slots().next().is_some()
             || self.cluster.has_open_slots() && self.cluster.myself().is_master();
         let refuses = owner_refuses_commands(self);
         self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+        let stops = holds
+            && (is_paused
+                || self.migration.stops_scripts()
+                || self.cluster.unsettled_moves().next().is_some());
+        self.coordinator.publish_stop(self.env.process(), stops);
         self.coordinator.publish_replicas(self.env.process(), self.cluster.has_replicas());
     }
 

@@ -125,6 +125,11 @@ impl Core {
                 return Ok(());
             }
         }
+        let path = if path == Path::AnyCore {
+            ingress::review_path(self, client, command, args, keys)
+        } else {
+            path
+        };
         let place = match path {
             Path::AnyCore => Ok(Place::AnyCore),
             _ => place_request(self, client, command, args, keys, asking),

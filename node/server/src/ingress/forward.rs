@@ -88,6 +88,13 @@ pub fn forward(
             core.telemetry.count_forwarded();
         }
         client.set_ahead(core.ingress.outbox.add(core_index, &header, command, args));
+    } else if core_index == header.session.core {
+        let mut frames = Vec::new();
+        frame::write_request(&mut frames, &header, args);
+        core.postponed.push_frames(header.session, &frames);
+        core.postponed.retry();
+        // The next command for this slot would run at once.
+        client.set_ahead(Ahead::Unordered);
     } else if is_large && confined.is_none() {
         core.ingress.large_request =
             Some((core_index, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));

@@ -242,7 +242,14 @@ fn admit_frame(
     // It waits here until the replicas know that its key has left.
     let is_leaving = matches!(route, Route::Ask(_))
         && core.migration.holds_command(Some(header.slot), command, args, || flags);
-    if route != Route::Here && !is_leaving {
+    // Its slot has begun to move since it was sent. It takes the lock, and finds its keys on both cores.
+    let follows_keys = || {
+        command.is_script()
+            && !header.is_confined
+            && route == Route::Refuse(TRY_AGAIN)
+            && core.env.config().ringmaster.ingress_parallel_scripts == config::ParallelScripts::Tagged
+    };
+    if route != Route::Here && !is_leaving && !follows_keys() {
         return next_hop_of(&core.cluster, header, route).map(Some);
     }
     let demand = Demand { may_wait, ..Demand::request(command, flags) };

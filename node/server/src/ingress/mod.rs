@@ -45,10 +45,10 @@ pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
 pub use multi::{forward_transaction, watch_on_process};
 pub use queued::{run_pieces, submit_pipelines};
-pub use request::{Next, Path, choose_path, run_request, vote};
+pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;
 use runtime::clock::TscInstant;
-pub use slot_scripts::finish_script;
+pub use slot_scripts::{finish_script, request_confirmations};
 
 use crate::client::Clients;
 use crate::client::connection::Client;

@@ -15,8 +15,9 @@ use crate::core::Core;
 use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled, serving_sibling};
 use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
+use crate::ingress::forward::{Via, forward};
 use crate::ingress::queued;
-use crate::ingress::slot_scripts::begin_script;
+use crate::ingress::slot_scripts::{begin_script, is_undisturbed, may_await_siblings};
 use crate::route::{self, KeySlots};
 use crate::scripts::ScriptKeys;
 
@@ -87,6 +88,22 @@ pub fn choose_path(
     may_go.then_some(Path::Owner)
 }
 
+/// The path of a request for any core, once its client is known to be permitted to have a script compiled.
+pub fn review_path(
+    core: &mut Core,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    keys: KeySlots,
+) -> Path {
+    let is_new = !client.in_multi() && core.scripting.learn(command, args);
+    if is_new && path_of(core, client, command, args, keys) != Path::AnyCore {
+        Path::Owner
+    } else {
+        Path::AnyCore
+    }
+}
+
 #[inline(always)]
 pub(super) fn path_of(
     core: &Core,
@@ -99,7 +116,7 @@ pub(super) fn path_of(
         (CrossCore::Owner, KeySlots::In(_)) => true,
         (CrossCore::Owner | CrossCore::OwnPort, _) => false,
         (CrossCore::Watch, _) | (_, KeySlots::Across) => return Path::AnyCore,
-        (CrossCore::Script, KeySlots::In(_)) => {
+        (CrossCore::Script, KeySlots::In(slot)) => {
             match core.scripting.keys_of(core.env.config(), command, args) {
                 _ if core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,
                 // In a process of replicas, routing depends on the flags of the script, which the sibling may not have loaded.
@@ -107,6 +124,7 @@ pub(super) fn path_of(
                     return Path::AnyCore;
                 }
                 ScriptKeys::Confined if args[2] == b"1" => true,
+                ScriptKeys::Tagged if is_undisturbed(core, slot) => false,
                 // MIGRATE may have left its keys on two cores.
                 _ if core.env.process().any_core_holds_writes() => return Path::AnyCore,
                 ScriptKeys::Confined => true,
@@ -142,6 +160,9 @@ pub fn run_request(
         return Next::TurnAway(Obstacle::Later);
     }
     if let Some(slot) = slot.filter(|_| command.is_script()) {
+        if may_await_siblings(core, command, args) {
+            return Next::Done(forward(core, client, command, args, slot, core.env.index(), Via::Mesh));
+        }
         let context = core.exec_context(client);
         return begin_script(core, command, args, slot, context)
             .map_or_else(Next::TurnAway, |()| Next::RunScript);

@@ -9,12 +9,44 @@ use commands::table::CommandRef;
 use config::ParallelScripts;
 
 use crate::client::exec_context::ExecContext;
+use crate::client::gather::confirmation;
 use crate::command::Obstacle;
 use crate::core::Core;
+use crate::ingress::answer;
 use crate::ingress::cross_core::{admit_command, end_or_suspend};
 use crate::propagation::batch::PropagationBatch;
+use crate::route::{is_moving, serving_core};
 use crate::scripts::ScriptKeys;
 use crate::telemetry::Way;
+
+/// Whether a tagged script can expect to run on the core of `slot`, although other slots may be moving.
+#[inline]
+pub(super) fn is_undisturbed(core: &Core, slot: Slot) -> bool {
+    let (process, owner) = (core.env.process(), || serving_core(&core.cluster, core.env.index(), slot));
+    !process.any_core_holds_writes()
+        || !process.any_core_stops_scripts()
+            && owner().is_some_and(|owner| core.mesh.gates().shows(owner, slot))
+}
+
+/// Whether a script may need [`request_confirmations`]. It then runs as a forwarded one, even on the core of its client.
+pub(super) fn may_await_siblings(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
+    core.env.config().ringmaster.synchronous_replication
+        && core.env.process().core_count() > 1
+        && core.scripting.keys_of(core.env.config(), command, args) == ScriptKeys::Tagged
+}
+
+/// Has the reply of a forwarded script that has taken the lock wait for the in-sync replicas of all cores. Each core holds
+/// its answer until these have its writes.
+pub fn request_confirmations(core: &mut Core, context: ExecContext) {
+    if let Some(reply_seq) =
+        context.reply_seq.filter(|_| core.env.config().ringmaster.synchronous_replication)
+    {
+        let cores = core.all_cores();
+        core.on_cores(&cores, |core| {
+            answer(core, context.session, reply_seq, &confirmation(cores.len() as u16))
+        });
+    }
+}
 
 /// Prepares this core for such a script, which it has admitted. If that succeeds, [`finish_script`] must follow the script.
 pub(super) fn begin_script(
@@ -27,16 +59,20 @@ pub(super) fn begin_script(
     if core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes {
         return Ok(());
     }
+    core.scripting.learn(command, args);
     // This core may know more of the script than that of its client, or less.
     let keys = core.scripting.keys_of(core.env.config(), command, args);
-    if keys == ScriptKeys::Confined {
+    let is_split = is_moving(&core.cluster, slot);
+    if keys == ScriptKeys::Confined && (!is_split || args[2] == b"1") {
         return Ok(());
     }
     // Before the look at the obstacles; see `Core::announce_obstacle`.
     core.mesh.gates().reserve(Some(slot));
     let process = core.env.process();
-    let may_be_stopped =
-        process.any_core_holds_writes() || core.shared.shutdown.is_requested() || process.is_starting();
+    let may_be_stopped = is_split
+        || keys == ScriptKeys::Tagged && process.any_core_stops_scripts()
+        || core.shared.shutdown.is_requested()
+        || process.is_starting();
     if keys != ScriptKeys::Unknown && !may_be_stopped {
         core.run_queued_pieces();
         core.scripting.set_reserved_slot(slot);

@@ -212,6 +212,12 @@ impl Gates {
         self.begun < count
     }
 
+    /// Whether the gate of `core` is open and shows `slot`.
+    pub fn shows(&self, core: u16, slot: Slot) -> bool {
+        let entry = self.lock(core);
+        entry.promise.admits != Admits::Messages && entry.slots.contains(slot)
+    }
+
     /// Whether a piece that may fill a key of `slot` waits for `core`.
     pub fn may_fill(&self, core: u16, slot: Slot) -> bool {
         let finished = self.finished_by(core);

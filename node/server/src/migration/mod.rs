@@ -85,6 +85,12 @@ impl Migration {
         self.migrate.migrating_keys.holds_any()
     }
 
+    /// Whether not even a script that has begun may write some keys. One that an export is encoding is only encoded again.
+    pub fn stops_scripts(&self) -> bool {
+        let held = &self.migrate.migrating_keys;
+        held.blocks_any() || held.slots().any(|slot| !self.is_exporting(slot))
+    }
+
     /// Whether writes are held back now, or are likely to be soon: an export is running, or MIGRATE was used recently.
     #[inline]
     pub fn may_hold_writes(&self) -> bool {

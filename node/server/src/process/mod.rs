@@ -96,6 +96,8 @@ pub struct Process {
     suspended_scripts: AtomicUsize,
     /// The number of cores that hold back writes or may do so soon.
     cores_holding_writes: AtomicUsize,
+    /// Those of them that could refuse the command of a script now.
+    cores_stopping_scripts: AtomicUsize,
     /// The number of cores with slots whose state forbids some commands.
     cores_refusing: AtomicUsize,
     /// The number of cores that have replicas.
@@ -130,6 +132,7 @@ impl Process {
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             suspended_scripts: AtomicUsize::new(0),
             cores_holding_writes: AtomicUsize::new(0),
+            cores_stopping_scripts: AtomicUsize::new(0),
             cores_with_replicas: AtomicUsize::new(0),
             cores_refusing: AtomicUsize::new(0),
             client_moves: ClientMoves::new(cores.len()),
@@ -270,6 +273,16 @@ impl Process {
     #[inline]
     pub fn any_core_holds_writes(&self) -> bool {
         self.cores_holding_writes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether any core could refuse the command of a script that has left its hash tag.
+    #[inline]
+    pub fn any_core_stops_scripts(&self) -> bool {
+        self.cores_stopping_scripts.load(Ordering::Relaxed) > 0
+    }
+
+    pub fn count_stopping_core(&self, stops: bool) {
+        count(&self.cores_stopping_scripts, stops)
     }
 
     /// Counts a core that has begun to hold back writes, or no longer does.

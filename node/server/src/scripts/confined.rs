@@ -9,7 +9,7 @@ use base::key_slot;
 use commands::Args;
 use commands::table::{CommandRef, Run, ServerCommand};
 use config::{Config, ParallelScripts};
-use scripting::Script;
+use scripting::{Flags, Script};
 
 use crate::scripts::Scripting;
 use crate::scripts::prepare::Code;
@@ -41,13 +41,21 @@ impl Scripting {
         }
     }
 
+    /// Compiles the body of an EVAL with keys, so that its first call is known like any other. Returns whether it is new.
+    pub fn learn(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
+        matches!(command.run, Run::Server(ServerCommand::Eval | ServerCommand::EvalRo))
+            && args.integer(2).is_ok_and(|keys| (1..=args.len() as i64 - 3).contains(&keys))
+            && !self.engine.is_running()
+            && self.engine.script_of_body(args[1]).is_none()
+            && self.engine.load_script(args[1], false).is_ok()
+    }
+
     /// What this core knows of the keys of a call.
     pub fn keys_of(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> ScriptKeys {
         let Some(code) = self.known_code(command, args) else { return ScriptKeys::Unknown };
         let (summary, config) = (Summary::of(code.text()), &config.ringmaster);
-        // The reply of a script that leaves its slot would not wait for the synchronous replicas of the other cores.
         let expects_tag =
-            config.ingress_parallel_scripts == ParallelScripts::Tagged && !config.synchronous_replication;
+            config.ingress_parallel_scripts == ParallelScripts::Tagged && !code.has(Flags::ALLOW_CROSS_SLOT);
         match code {
             _ if !summary.stays_with_keys || args[2] == b"0" => ScriptKeys::Unknown,
             Code::Script(_) if summary.is_confined() => ScriptKeys::Confined,

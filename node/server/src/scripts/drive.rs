@@ -109,6 +109,9 @@ pub fn end_script(core: &mut Core, finished: Finished, reply: &mut Reply) {
         let Core { telemetry, scripting, .. } = core;
         let running = scripting.running().filter(|running| running.is_cross_core);
         running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
+        if let Some(context) = running.map(|running| running.caller.context) {
+            crate::ingress::request_confirmations(core, context);
+        }
     }
     core.telemetry.count_script_errors(&finished.errors, finished.failed);
     reply.append(&finished.reply);

@@ -58,6 +58,10 @@ fn leave_slot(core: &mut Core) -> CommandResult {
         );
         wait_for_lock(core)?;
     }
+    if let Some(slot) = core.scripting.reserved_slot {
+        // With synchronous replication, that is the one slot which it was admitted to write.
+        core.coordinator.writes_only(slot);
+    }
     end_reservation(core);
     core.coordinator.tie_own_log();
     core.telemetry.count_way(Way::Locked);

@@ -347,6 +347,10 @@ fn next_hop(
 
 /// Checks a command on this core. If it has to wait, its coordinator is told when to try again.
 fn obstacle(core: &mut Core, question: Question, is_migrating: bool) -> Result<(), Obstacle> {
+    let is_migrating = is_migrating
+        && (question.demand.may_wait
+            || core.migration.stops_scripts()
+            || core.cluster.has_granted_to_sibling());
     let admitted = admission::check_owner(core, question.demand, is_migrating);
     if let Err(Obstacle::Later) = admitted {
         probe::mark(Mark::TransactionIsPostponed);

@@ -125,6 +125,13 @@ pub(super) fn with_export_outbox<T>(
     Ok(work(core.migration.exports.outbox(name)?, core.data.keys()))
 }
 
+/// Waits for the scripts that have begun on any core. No further one begins if writes are blocked before the next `await`.
+pub(super) async fn await_scripts(core: &RefCell<Core>) {
+    while core.borrow_mut().announce_obstacle().is_err() {
+        executor::yield_now().await;
+    }
+}
+
 /// An export that is running.
 struct Task {
     core: Rc<RefCell<Core>>,
@@ -142,9 +149,7 @@ impl Task {
         asked: Option<RedisRequest>,
         duplicated_bytes: &mut u64,
     ) -> Result<(), MigrationError> {
-        while self.core.borrow_mut().announce_obstacle().is_err() {
-            executor::yield_now().await;
-        }
+        await_scripts(&self.core).await;
         self.grant().await_replicas().await?;
         let link = match asked {
             Some(request) => request.accept(&self.core).await?,
@@ -156,6 +161,7 @@ impl Task {
         sender.link.end_snapshot().await?;
         self.enter("replicating")?;
         sender.catch_up().await?;
+        await_scripts(&self.core).await;
         self.enter("failover-paused")?;
         let limit = {
             let mut core = self.core.borrow_mut();

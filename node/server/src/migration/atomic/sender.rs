@@ -11,7 +11,7 @@ use store::DbIndex;
 
 use crate::core::Core;
 use crate::eviction;
-use crate::migration::atomic::export::with_export_outbox;
+use crate::migration::atomic::export::{await_scripts, with_export_outbox};
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
@@ -73,6 +73,7 @@ impl<'a> Sender<'a> {
     /// Makes the target's copy that of one moment. Its keys were sent one by one, so it may have half of a transaction.
     /// Writes are held while the changed keys are encoded, but they do not wait for the network or the target.
     async fn complete_copy(&mut self, slots: &[Slot]) -> Result<(), MigrationError> {
+        await_scripts(self.core).await;
         let (core, dirty) = (self.core, self.with_outbox(|outbox, _| outbox.take_dirty())?);
         if !dirty.is_empty() {
             probe::mark(Mark::ExportCompletesCopy);

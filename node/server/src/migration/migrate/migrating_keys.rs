@@ -93,6 +93,11 @@ impl MigratingKeys {
         !self.slots.is_empty() || !self.blocked_slots.is_empty()
     }
 
+    /// Whether all writes to some slot are blocked.
+    pub fn blocks_any(&self) -> bool {
+        !self.blocked_slots.is_empty()
+    }
+
     /// Whether `key` is being sent.
     #[inline]
     pub fn holds_key(&self, key: &[u8]) -> bool {
