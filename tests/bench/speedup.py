@@ -5,6 +5,8 @@ The workloads are those of `ringmaster-bench scale -t applications --production`
 This program runs on any number of CPUs. All figures are the master's:
 
   us, wakes   CPU microseconds and context switches per operation
+  floor       with --floor, the same for a server that only passes requests between its threads (`tests/examples/floor.rs`).
+              Build it with `cargo build --release -p tests --example floor`.
   serial      the time for which the coordinator lock was held, as a share of the CPU time. It is wall time, so it is too high
               if threads wait for a CPU.
   busiest     the share of the CPU time on the busiest thread
@@ -13,7 +15,7 @@ This program runs on any number of CPUs. All figures are the master's:
 """
 import argparse, re, shlex, urllib.request
 
-from servers import Generator, production
+from servers import RELEASE, Generator, Server, production
 
 WORKLOADS = ["web-cache", "limiters", "list-jobs", "acked-jobs", "script-jobs", "tagged-jobs"]
 
@@ -47,16 +49,21 @@ def main():
     parser.add_argument("--connections", type=int, default=128)
     parser.add_argument("--seconds", type=float, default=6, help="for each workload and server")
     parser.add_argument("--scripts", default="tagged", help="the value of ingress-parallel-scripts")
+    parser.add_argument("--floor", action="store_true")
     parser.add_argument("workloads", nargs="*", default=WORKLOADS, help=" ".join(WORKLOADS))
     options = parser.parse_args()
     valkey = production("valkey")
     ours = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores)
-    print(f"{'Valkey: us':>22}  wakes  ours: us  wakes  serial  busiest{'':17}model of {options.cores} CPUs")
+    if options.floor:
+        floor = Server(f"{RELEASE}/examples/floor --port {{port}} --dir {{dir}} --cores {options.cores}")
+        floor.client_port = floor.port
+    print(f"{'Valkey: us':>22}  wakes{' floor: us  wakes' * options.floor}  ours: us  wakes  serial  busiest{'':17}model of {options.cores} CPUs")
     for workload in options.workloads:
         their_cpu, their_wakes, _, their_busiest, _ = measure(valkey, workload, options)
         cpu, wakes, serial, busiest, name = measure(ours, workload, options, lock_seconds)
+        least = "%10.1f%7.2f" % measure(floor, workload, options)[:2] if options.floor else ""
         gain = their_busiest / max(serial, busiest, cpu / options.cores)
-        print(f"{workload:12}{their_cpu:10.1f}{their_wakes:7.2f}{cpu:10.1f}{wakes:7.2f}{serial / cpu:8.1%}{busiest / cpu:9.1%}"
+        print(f"{workload:12}{their_cpu:10.1f}{their_wakes:7.2f}{least}{cpu:10.1f}{wakes:7.2f}{serial / cpu:8.1%}{busiest / cpu:9.1%}"
               f" {name:16}{gain:.2f} x Valkey", flush=True)
 
 
