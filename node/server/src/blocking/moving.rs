@@ -66,15 +66,7 @@ pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
 /// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
 pub(super) fn follow_migrated_keys(core: &mut Core, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
     let Some(wait) = core.blocked.get(session) else { return false };
-    match core.data.route(
-        &core.env,
-        &core.cluster,
-        wait.command,
-        args,
-        wait.context.db,
-        slot,
-        RouteFlags::default(),
-    ) {
+    match core.route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
         Route::Ask(node) => pass_wait(core, session, node),
         _ => false,
     }

@@ -99,15 +99,7 @@ fn rerun_or_redirect(core: &mut Core, session: SessionId) {
     let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
     // The command would not be waiting without ASKING, if ASKING was needed.
     let route_flags = RouteFlags { asking: true, transport, ..RouteFlags::default() };
-    match core.data.route(
-        &core.env,
-        &core.cluster,
-        wait.command,
-        &Args::new(&words),
-        wait.context.db,
-        slot,
-        route_flags,
-    ) {
+    match core.route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
         route if route == Route::Here || core.slot_transfer(slot).is_importing => {
             rerun_blocked(core, session)
         }

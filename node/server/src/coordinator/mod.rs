@@ -6,7 +6,7 @@
 //! WATCH, notifications and memory accounting work as for any command.
 //!
 //! - This file: the state of a core, as a coordinator and as a participant.
-//! - `protocol`: [`Coordinate`], which begins and ends a transaction. `jobs` runs its jobs.
+//! - `protocol`: begins and ends a transaction. `jobs` runs its jobs.
 //! - `turns`: lets a core serve its other clients while some wait for the lock.
 //!
 //! `ingress::cross_core` runs the commands of clients this way, unless `ingress::queued` can do without holding a core.

@@ -7,12 +7,10 @@ use resp::Reply;
 use runtime::clock::TscInstant;
 
 use crate::blocking::Blocked;
-use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::exec::long_reply::{Begun, complete_reply};
-use crate::exec::server_commands::run_call;
 use crate::pubsub::monitor;
 use crate::telemetry::CommandRun;
 use crate::{blocking, ingress, route, tracking, writes};
@@ -155,11 +153,6 @@ impl Core {
         monitor::notify_monitors(self, client, command, args, self.env.index());
         self.telemetry.set_log_client(noted, client.peer(), client.name());
         outcome
-    }
-
-    /// Runs the handler of a server command, without counting it.
-    pub fn run_handler(&mut self, call: &mut Call<'_>) -> CommandResult {
-        run_call(self, call)
     }
 
     /// Like [`Core::run_data`], but `amend` may change the effects before they are applied.

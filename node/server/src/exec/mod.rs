@@ -22,7 +22,7 @@ mod long_reply;
 pub mod multi;
 mod place;
 mod request;
-mod server_commands;
+pub mod server_commands;
 #[cfg(test)]
 mod tests;
 

@@ -4,13 +4,14 @@ use base::Slot;
 use cluster::Cluster;
 use commands::table::CommandRef;
 use commands::{Args, Error, table};
+use store::DbIndex;
 
 use crate::client::connection::Client;
 use crate::client::transaction::{Queued, Transaction};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::exec::admission::{check_owner, check_sender};
-use crate::keyspace::Data;
+use crate::keyspace::{Data, presence_of};
 use crate::route;
 use crate::route::{CROSS_SLOT, KeySlots, KeysPresent, OnReplicas, Route, RouteFlags};
 
@@ -70,7 +71,7 @@ pub fn place_request(
         must_finish: false,
         on_replicas: OnReplicas::of(&core.env, &core.cluster, is_ingress, flags),
     };
-    match core.data.route(&core.env, &core.cluster, command, args, client.next_db(), slot, route_flags) {
+    match core.route(command, args, client.next_db(), slot, route_flags) {
         Route::Here => {}
         // It waits here until the replicas know that its key has left.
         Route::Ask(_) if core.migration.holds_command(Some(slot), command, args, flags) => {}
@@ -202,4 +203,22 @@ fn present_keys<'a>(data: &Data, transaction: &'a Transaction, slot: Slot) -> Ke
         });
     }
     presence
+}
+
+impl Core {
+    /// Decides where a command on keys of `slot` runs.
+    #[inline(always)]
+    pub fn route(
+        &self,
+
+        command: CommandRef,
+        args: &Args<'_>,
+        db: DbIndex,
+        slot: Slot,
+        route_flags: RouteFlags,
+    ) -> Route {
+        route::route(&self.cluster, &command, slot, route_flags, || {
+            presence_of(command, args, |key| self.data.has_key(&self.env, &self.cluster, db, slot, key))
+        })
+    }
 }

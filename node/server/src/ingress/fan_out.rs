@@ -23,6 +23,7 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::connections::handlers::acl::is_log_reset;
 use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::exec::server_commands::run_call;
 use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, send_to_all};
 use crate::ingress::{answers, count_call};
 use crate::mesh::frame::{Kind, Words};
@@ -163,7 +164,7 @@ pub(super) fn run_server_part(
     args: &Args<'_>,
     place: (SessionId, u32),
 ) -> CommandResult {
-    core.run_handler(&mut Call { client, kind, command, args, may_block: false, part: Some(place) })
+    run_call(core, &mut Call { client, kind, command, args, may_block: false, part: Some(place) })
 }
 
 /// Runs a command on the core that owns the slot with this number. If there is none, the command runs here and replies

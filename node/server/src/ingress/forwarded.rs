@@ -238,7 +238,7 @@ fn admit_frame(
     let flags = core.flags_of(command, args);
     let on_replicas = OnReplicas::of(&core.env, &core.cluster, true, || flags);
     let route_flags = RouteFlags { on_replicas, ..route_flags_of(header) };
-    let route = core.data.route(&core.env, &core.cluster, command, args, header.db, header.slot, route_flags);
+    let route = core.route(command, args, header.db, header.slot, route_flags);
     // It waits here until the replicas know that its key has left.
     let is_leaving = matches!(route, Route::Ask(_))
         && core.migration.holds_command(Some(header.slot), command, args, || flags);

@@ -12,8 +12,7 @@
 //! - `cross_core`: runs everything else that uses keys atomically, as a cross-core transaction.
 //! - `import`: takes over the files of a standalone server. `follow` makes the process a replica of one.
 //!
-//! Each of these jobs has a host of its own, which lists what it borrows. Commands run through `command::Execute`; what
-//! else `exec` must do is returned as [`Next`].
+//! What `exec` must do is returned as [`Next`].
 //!
 //! `node/docs/ingress.md` lists what stays different from a single server.
 

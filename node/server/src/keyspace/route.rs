@@ -1,4 +1,4 @@
-//! Routes a command by the keys that this core has.
+//! What routing must know about the keys that this core has.
 
 use base::Slot;
 use cluster::Cluster;
@@ -9,7 +9,7 @@ use store::DbIndex;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::route;
-use crate::route::{KeysPresent, Route, RouteFlags};
+use crate::route::KeysPresent;
 
 /// Counts the keys of a command.
 pub fn presence_of<'a>(
@@ -24,23 +24,6 @@ pub fn presence_of<'a>(
 }
 
 impl Data {
-    /// Decides where a command on keys of `slot` runs.
-    #[inline(always)]
-    pub fn route(
-        &self,
-        env: &Env,
-        cluster: &Cluster,
-        command: CommandRef,
-        args: &Args<'_>,
-        db: DbIndex,
-        slot: Slot,
-        route_flags: RouteFlags,
-    ) -> Route {
-        route::route(cluster, &command, slot, route_flags, || {
-            presence_of(command, args, |key| self.has_key(env, cluster, db, slot, key))
-        })
-    }
-
     /// Whether a command changes whole databases, and would uncover copies that MIGRATE has left on another node.
     #[inline(always)]
     pub fn uncovers_copies(&self, cluster: &Cluster, command: CommandRef) -> bool {

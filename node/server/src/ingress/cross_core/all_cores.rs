@@ -15,6 +15,7 @@ use crate::client::reply_queue::to_bytes;
 use crate::cluster_node::standalone;
 use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::exec::server_commands::run_call;
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::locate::is_read_only_replica;
@@ -78,14 +79,10 @@ pub fn run_server_command(
         coordinator.is_open() && coordinator.has_lock() && !command.has_rule(table::LOCAL_IN_TRANSACTION);
     let merge = match reaches_siblings.then(|| plan_of(&core.env, command, args)).flatten() {
         None => {
-            return core.run_handler(&mut Call {
-                client,
-                kind,
-                command,
-                args,
-                may_block: context.may_block,
-                part: None,
-            });
+            return run_call(
+                core,
+                &mut Call { client, kind, command, args, may_block: context.may_block, part: None },
+            );
         }
         Some(Plan::Report) => return report_of_all_cores(core, client, kind, args),
         Some(Plan::Parts(merge)) => merge,
