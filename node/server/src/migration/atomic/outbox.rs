@@ -72,7 +72,7 @@ pub enum Encoded {
 
 /// What an export still has to send.
 pub struct Outbox {
-    pub slots: SlotSet,
+    pub(in crate::migration) slots: SlotSet,
     peer: Peer,
     dirty: HashSet<Key>,
     /// The followed keys, with the bytes that it took to send each. None of them is dirty.
