@@ -287,3 +287,12 @@ fn logs_with_checksums() {
     (0..2).for_each(|core| drop(Client::connect_when_ok(server.port + core)));
     assert_eq!(Client::connect(ingress).line("MGET a b c d").to_string(), r#"*["3", "3", "base", "3"]"#);
 }
+
+/// A kill while the AOF was turned on again. Only the first core has its new AOF, in which `b` is `new`.
+#[test]
+fn unfinished_aofs() {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/unfinished", &["--appendonly", "yes"]);
+    for (core, line) in [(0, "GET b"), (1, "GET a")] {
+        assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "old");
+    }
+}

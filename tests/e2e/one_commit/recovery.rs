@@ -57,7 +57,6 @@ fn a_kill_while_only_some_cores_have_their_new_aof_goes_back_to_the_earlier_file
         assert_eq!(pair.process.info("aof_rewrite_in_progress"), "1", "it protects nothing yet");
         assert_eq!(pair.ask("MSET b 2 d 2"), "+OK");
         pair.process.kill();
-        assert_eq!(fs::read(pair.path(0, "unfinished")).unwrap(), b"new-aofs\n", "a stored format");
         if let Some(mark) = mark {
             fs::remove_file(pair.path(0, "unfinished")).and(fs::write(pair.path(0, mark), "")).unwrap();
         }
