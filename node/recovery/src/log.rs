@@ -148,7 +148,11 @@ impl Log {
             |name: &str| name == config.persistence.appendfilename && folder.with_file_name(name).is_file();
         if let Some(base) = manifest.base().filter(|base| !is_moving(&base.name)) {
             let path = folder.join(&base.name);
-            fs::metadata(&path).map_err(|e| refusal::unreadable(&path, &e, is_alone))?;
+            let unreadable = |e| refusal::unreadable(&path, &e, is_alone);
+            // The loader would take it for a file without commands.
+            if fs::metadata(&path).map_err(unreadable)?.len() == 0 && base.name.ends_with(".rdb") {
+                return Err(unreadable(io::Error::other("it is empty")));
+            }
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);
         }
         manifest.incremental().iter().map(|file| folder.join(&file.name)).try_for_each(|path| {

@@ -72,6 +72,21 @@ fn a_kill_while_only_some_cores_have_their_new_aof_goes_back_to_the_earlier_file
 }
 
 #[test]
+fn a_rewrite_while_the_aof_is_off_counts_only_if_all_cores_make_one() {
+    for (cores, values) in [(1, "*[1, 1]"), (2, "*[2, 2]")] {
+        let mut pair = Pair::start(&[]);
+        assert_eq!(["MSET a 1 b 1", "SAVE", "MSET a 2 b 2"].map(|line| pair.ask(line)), ["+OK"; 3]);
+        for mut core in (0..cores).map(|core| pair.core(core)) {
+            core.line("BGREWRITEAOF");
+            wait_until("it is rewritten", || core.info("aof_rewrites") == "1");
+        }
+        pair.process.kill();
+        pair.restart(&AOF);
+        assert_eq!(pair.ask("MGET a b"), values);
+    }
+}
+
+#[test]
 fn damage_in_the_first_write_of_a_run_is_cut_off() {
     for (run, is_rewritten, left) in [(0, false, "*[0, 0]"), (1, false, "*[1, 1]"), (0, true, "")] {
         let mut pair = Pair::start(&[]);

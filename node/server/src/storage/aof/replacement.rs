@@ -68,11 +68,14 @@ impl Replacement {
         self.state().is_unfinished()
     }
 
-    /// Call this before `core` begins an AOF. After an error it must not, and the next call goes on from there.
-    pub fn join(&self, core: usize, all: &[DataFiles]) -> io::Result<()> {
+    /// Call this before `core` begins an AOF. After an error it must not, and the next call goes on from there. If the AOF
+    /// `is_off`, no log ties the base file to those of the siblings, so they all need new ones.
+    pub fn join(&self, core: usize, is_off: bool, all: &[DataFiles]) -> io::Result<()> {
         let mut state = self.state();
-        if !state.is_unfinished() {
-            return Ok(());
+        match (state.is_unfinished(), is_off) {
+            (false, false) => return Ok(()),
+            (false, true) => state.stages.fill(Stage::Missing),
+            (true, _) => {}
         }
         if !state.is_noted {
             remove_previous(all)?;
@@ -150,10 +153,10 @@ mod tests {
             |text| fs::create_dir_all(&all[0].aof_folder).and(fs::write(all[0].aof_folder.join("x"), text));
         fill("old").and(fs::create_dir(home.0.join("unfinished"))).unwrap();
         replacement.begin();
-        assert!(replacement.join(0, &all).is_err(), "a core could begin a new AOF");
+        assert!(replacement.join(0, false, &all).is_err(), "a core could begin a new AOF");
         fs::remove_dir(home.0.join("unfinished")).unwrap();
         for _ in 0..2 {
-            replacement.join(0, &all).and(fill("new")).unwrap();
+            replacement.join(0, false, &all).and(fill("new")).unwrap();
             replacement.begin();
             replacement.complete(0, &all).unwrap();
         }

@@ -204,7 +204,7 @@ impl Aof {
     pub(super) fn begin_next_file(&mut self, env: &Env, node: NodeId) -> io::Result<()> {
         self.move_to(&env.folder())?;
         if let Some(links) = self.links.as_ref().filter(|_| self.state != State::On) {
-            links.replacement().join(env.index().into(), &all_files(env))?;
+            links.replacement().join(env.index().into(), self.state == State::Off, &all_files(env))?;
         }
         self.folder.create()?;
         if self.state != State::On {
