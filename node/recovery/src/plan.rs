@@ -5,7 +5,7 @@
 //! |---|---|---|
 //! | A write to the AOFs | A torn end, or a transaction in only some logs | Cuts all logs to their last common state |
 //! | An AOF rewrite | The old manifest, which also names the new incremental file | Loads it; deletes the temporary base file |
-//! | The end of a rewrite | The new manifest. The siblings had synced all that its base file relies on. | Loads it |
+//! | The end of a rewrite | The new manifest. The siblings had synced all that its base file relies on. | Loads it; leaves the old files |
 //! | A save | Temporary files that no manifest names | Deletes them |
 //! | The end of a save | The new manifest, and files that lack their names | Renames them |
 //! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs, or to the last save |
@@ -218,7 +218,8 @@ impl Plan {
         self.steps.extend(is_due.then_some((core, step)));
     }
 
-    /// Gives the temporary files of a committed save their names, and deletes all others. Returns the RDB files after that.
+    /// Gives the temporary files of a committed save their names, and deletes all others, including those of an AOF
+    /// rewrite. Returns the RDB files after that.
     fn complete_save<'a>(&mut self, directory: &'a Directory) -> Vec<Option<&'a Holding>> {
         let mut dumps = Vec::from_iter(directory.homes.iter().map(|home| home.dump.as_ref()));
         let mut stamps = newest_list(&dumps).map(|(_, dump)| dump.commit.clone()).unwrap_or_default();

@@ -133,7 +133,8 @@ pub enum Message {
     RetryTransactions,
     /// It is the receiver's turn at the coordinator lock.
     Turn,
-    /// The sender's AOF has more shares of cross-core transactions. It only wakes the receiver up, whose replies wait.
+    /// Shares that the replies of the receiver wait for are now in the AOFs, or in the replication stream of the process.
+    /// It only wakes the receiver up.
     ShareStored,
     /// The replication stream of the process has grown, or one of its replicas has acknowledged it or must be closed.
     ProcessStreamChanged,

@@ -210,7 +210,7 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
     looks(command) || command.cross_core == CrossCore::Exec && queue.any(|queued| looks(queued.command))
 }
 
-/// Whether a request must be atomic on any cores.
+/// Whether a request must be atomic on any cores, through the gates or under the coordinator lock.
 fn is_cross_core(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
         (_, CrossCore::Exec) => client

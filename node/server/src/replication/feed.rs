@@ -1,4 +1,4 @@
-//! Sends the replication stream to this node's replicas.
+//! Sends the replication streams, of this core and of the process, to the replicas that are connected to this core.
 
 use std::time::Instant;
 
@@ -33,7 +33,8 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
     BufferLimit { hard_bytes: at_least(limit.hard_bytes), soft_bytes: at_least(limit.soft_bytes), ..limit }
 }
 
-/// Queues the replicas if there is something to send, and trims the backlog. Called once per event loop iteration.
+/// Publishes the journal, queues the replicas if there is something to send, and trims the backlog.
+/// Called once per event loop iteration.
 #[inline]
 pub fn push_stream(core: &mut Core) {
     core.publish_journal();

@@ -160,6 +160,7 @@ fn run_piece(core: &mut Core, piece: &Piece, reply: &mut Reply) {
         if reply.is_empty() {
             reply.raw(&piece.core.to_le_bytes());
         }
+        // In these frames, `reply_seq` is the position of the command in its transaction.
         core.propagation.set_step(is_shared.then_some(header.reply_seq.into()));
         core.telemetry.begin_request(before - frames.len());
         let (mark, slot) = (reply.mark(), slot_of(command, args));

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! At any moment the files in the manifest hold all data: until the new base file is in its place, these are the old
-//! base file and all incremental files. Files that are no longer needed stay in the manifest as history until they are
-//! deleted.
+//! base file and all incremental files. Files that are no longer needed stay in the manifest as history until just
+//! before they are deleted. A start does not delete them.
 //!
 //! An AOF that is turned on while the server runs has no base file yet. Its commands go to a temporary file, which
 //! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF,
