@@ -51,6 +51,7 @@ pub use slot_scripts::{finish_script, request_confirmations};
 
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::ingress::lent_replies::{LentReplies, LentReply};
 use crate::ingress::queued::Outbox;
@@ -66,6 +67,8 @@ pub struct Ingress {
     /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
     large_request: Option<(u16, Header, Vec<Bytes>)>,
     outbox: Outbox,
+    /// The cores of the SCAN that was just admitted, and the cursor up to which they have all keys.
+    scan: (Cores, u64),
     /// Replies that this core has written for a client of its own while another request of that client was running.
     own_replies: Vec<(SessionId, u32, Reply)>,
     /// The clients that go on when more records of this core are in the stream of the process.

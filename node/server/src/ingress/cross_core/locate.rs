@@ -156,22 +156,20 @@ pub fn admit_across_cores(
         probe::mark(Mark::ScriptMeetsLoadingCore);
         return Err(Obstacle::State(LOADING));
     }
-    if command.cross_core == table::CrossCore::Scan {
-        let (cores, _) = scan::hold_owners(core, args, context.db).ok_or(Obstacle::Later)?;
-        return ask_cores(core, &cores, question);
+    if command.cross_core == table::CrossCore::Scan && !may_roam(core) {
+        return scan::hold_owners(core, args, context.db, |core| ask(core, question));
     }
     // A message touches no data, and scripts send many.
     let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB)
         || matches!(command.run, Run::Server(Replicaof | Slaveof | Failover));
     if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(&core.env, command) {
-        return ask_cores(core, &core.all_cores(), question);
+        return ask_all_cores(core, question);
     }
-    let may_roam = core.coordinator.has_all() || core.env.process().core_count() == 1;
-    if may_roam
+    if may_roam(core)
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (core.env.process().any_core_holds_writes() || core.shared.shutdown.is_requested())
     {
-        ask_cores(core, &core.all_cores(), question)?;
+        ask_all_cores(core, question)?;
     }
     match &keys_of(command, args)[..] {
         [] => admission::check_owner(core, demand, false),
@@ -179,29 +177,37 @@ pub fn admit_across_cores(
     }
 }
 
-fn ask_cores(core: &mut Core, cores: &[u16], question: Question) -> Result<(), Obstacle> {
-    let answers = core.visit_cores(cores, |core| {
-        // A script or SORT can come to any key, and cannot wait then, not even to read.
-        let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
-        let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
-        // A script that has left its slot waits for the lock. No pause or change of role may come before its end.
-        let is_mid_script = question.demand.may_wait
-            && !core.scripting.is_running()
-            && core.mesh.gates().is_reserved(core.env.index());
-        let is_migrating = is_mid_script || has_keys_in_transit(core, writes);
-        // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
-        if question.demand.command.name == "swapdb" && core.cluster.has_open_slots() {
-            return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
-        }
-        let answer = match obstacle(core, question, is_migrating) {
-            // It may never come to this core.
-            Err(Obstacle::State(_)) if roams => Ok(()),
-            answer => answer,
-        };
-        Parcel::new(|| answer.clone())
-    });
+/// Whether the open transaction may use any core.
+pub(super) fn may_roam(core: &Core) -> bool {
+    core.coordinator.has_all() || core.env.process().core_count() == 1
+}
+
+fn ask_all_cores(core: &mut Core, question: Question) -> Result<(), Obstacle> {
+    let answers = core.visit_cores(&core.all_cores(), |core| ask(core, question));
     let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
     answers.into_iter().collect()
+}
+
+/// Whether a command may use any keys of this core.
+fn ask(core: &mut Core, question: Question) -> Parcel<Result<(), Obstacle>> {
+    // A script or SORT can come to any key, and cannot wait then, not even to read.
+    let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
+    let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;
+    // A script that has left its slot waits for the lock. No pause or change of role may come before its end.
+    let is_mid_script = question.demand.may_wait
+        && !core.scripting.is_running()
+        && core.mesh.gates().is_reserved(core.env.index());
+    let is_migrating = is_mid_script || has_keys_in_transit(core, writes);
+    // A write that is on its way after its key would arrive in the other database, beside a key of the same name.
+    if question.demand.command.name == "swapdb" && core.cluster.has_open_slots() {
+        return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
+    }
+    let answer = match obstacle(core, question, is_migrating) {
+        // It may never come to this core.
+        Err(Obstacle::State(_)) if roams => Ok(()),
+        answer => answer,
+    };
+    Parcel::new(|| answer.clone())
 }
 
 /// The core of each of `keys`, if all of them admit the command.

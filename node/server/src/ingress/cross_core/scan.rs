@@ -10,11 +10,13 @@ use commands::glob::pattern_slot;
 use resp::{ParsedReply, Reply, parse_integer};
 use store::DbIndex;
 
+use crate::command::Obstacle;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::ingress::cross_core::all_cores::run_on_each_core;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_at};
-use crate::ingress::cross_core::locate::owner_of;
+use crate::ingress::cross_core::locate::{may_roam, owner_of};
+use crate::mesh::sized_message::Parcel;
 use crate::migration;
 
 /// The most ranges of slots in one call. The slots of two cores may alternate.
@@ -37,30 +39,34 @@ pub(super) fn first_slot(words: &[&[u8]]) -> Option<Slot> {
     only_slot(words).or_else(|| Slot::new((parse_integer(words[1])? as u64 % SLOT_COUNT as u64) as u16))
 }
 
-/// Holds the cores of a call. Returns them with the cursor up to which they have all keys, or `None` after a miss.
-pub(super) fn hold_owners(core: &mut Core, words: &[&[u8]], db: DbIndex) -> Option<(Cores, u64)> {
-    if core.coordinator.has_all() || core.env.process().core_count() == 1 {
-        return Some((core.all_cores(), 0));
-    }
+/// Holds the cores of a call, and has each `admit` it.
+pub(super) fn hold_owners(
+    core: &mut Core,
+    words: &[&[u8]],
+    db: DbIndex,
+    admit: impl Fn(&mut Core) -> Parcel<Result<(), Obstacle>> + Sync,
+) -> Result<(), Obstacle> {
     let mut missing =
         option(words, b"count").and_then(parse_integer).unwrap_or(DEFAULT_COUNT).max(1) as usize;
     let (mut cores, mut next) = (Cores::new(), first_slot(words));
     for _ in 0..RANGES_MAX {
         let Some(slot) = next.filter(|_| missing > 0) else { break };
         let Some(owner) = owner_of(core, slot) else { break };
-        core.reach(&[owner]).then_some(())?;
-        let Some((end, keys)) = core.visit_core(owner, |core| own_range(core, db, slot, missing)) else {
-            break;
-        };
+        core.reach(&[owner]).then_some(()).ok_or(Obstacle::Later)?;
+        let (admitted, range) =
+            core.visit_core(owner, |core| (admit(core), own_range(core, db, slot, missing)));
+        admitted.open()?;
+        let Some((end, keys)) = range else { break };
         cores.extend((!cores.contains(&owner)).then_some(owner));
         (next, missing) = (Slot::new(end as u16).filter(|_| only_slot(words).is_none()), missing - keys);
     }
     if cores.is_empty() {
         // Any core may have keys of a slot that is moving, or that no core serves.
         core.coordinator.require_all();
-        return None;
+        return Err(Obstacle::Later);
     }
-    Some((cores, next.map_or(0, |slot| slot.number().into())))
+    core.ingress.scan = (cores, next.map_or(0, |slot| slot.number().into()));
+    Ok(())
 }
 
 /// The end of the slots from `first` on whose keys are all on this core, and the number of these keys up to `max`.
@@ -90,10 +96,12 @@ fn progress(cursor: u64) -> usize {
 
 /// Runs a call that was admitted.
 pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
-    let (cores, end) = hold_owners(core, request.words, request.context.db).expect("its cores are held");
-    if core.coordinator.has_all() {
-        migration::collect_moving_slots(core, &cores);
-    } else if cores.len() > 1 {
+    if may_roam(core) {
+        migration::collect_moving_slots(core, &core.all_cores());
+        core.ingress.scan = (core.all_cores(), 0);
+    }
+    let (cores, end) = std::mem::take(&mut core.ingress.scan);
+    if cores.len() > 1 {
         probe::mark(Mark::ScanGoesToNextCore);
     }
     let (cores, mut pages) = match cores[..] {
@@ -120,6 +128,9 @@ pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
             }
         }
     };
+    if pages.len() == 1 && cursors[0] == next {
+        return pages.swap_remove(0);
+    }
     let is_reached = |key: &&[u8]| 2 * key_slot(key).index() < progress(next);
     let page_keys = pages
         .iter()
