@@ -167,11 +167,12 @@ pub fn run_request(
         return begin_script(core, command, args, slot, context)
             .map_or_else(Next::TurnAway, |()| Next::RunScript);
     }
-    let outcome = if is_cross_core(core, client, command, args) {
+    let outcome = if may_span_cores(core, client, command, args) {
         if client.awaits_commands() || queued::awaits_memory_check(&core.env, client, command) {
             return Next::TurnAway(Obstacle::Later);
         }
-        if !queued::start(core, client, command, args) {
+        let has_passed_gates = queued::start(core, client, command, args);
+        if !has_passed_gates {
             return cross_core::begin(core, client, command, args);
         }
         Ok(())
@@ -211,7 +212,7 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 }
 
 /// Whether a request must be atomic on any cores, through the gates or under the coordinator lock.
-fn is_cross_core(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
+fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
         (_, CrossCore::Exec) => client
             .transaction()

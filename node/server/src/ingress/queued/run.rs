@@ -43,8 +43,8 @@ fn admits(core: &Core) -> Admits {
         || process.core_count() == 1
         || !core.cluster.is_ok()
         || core.pause.is_throttled()
-// Pieces would run when the script goes on, and no longer get BUSY.
-|| core.scripting.is_busy()
+        // Pieces would run when the script goes on, and no longer get BUSY.
+        || core.scripting.is_busy()
     {
         return Admits::Messages;
     }
