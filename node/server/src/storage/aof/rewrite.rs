@@ -93,12 +93,7 @@ async fn rewrite_in_background(
     }
     let Some(history) = end_rewrite(&mut core.borrow_mut(), id, outcome, &temporary) else { return };
     core.borrow_mut().update_recording();
-    for path in history {
-        notice!("Removing {} in the background", path.display());
-        if let Err(e) = executor::remove(&path).await {
-            warning!("Failed to remove {}: {e}", path.display());
-        }
-    }
+    executor::run_on_helper(move || drop(history)).await;
 }
 
 /// Turns the AOF on or off after a change of `appendonly`, and moves it after one of `dir`.
@@ -314,14 +309,14 @@ fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     }
 }
 
-/// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the files to delete;
+/// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the deleted files;
 /// `None` if the rewrite was cancelled. Another one may be in progress then.
 fn end_rewrite(
     core: &mut Core,
     id: SnapshotId,
     outcome: Result<(), WriteError>,
     temporary: &Path,
-) -> Option<Vec<PathBuf>> {
+) -> Option<Vec<std::fs::File>> {
     core.data.end_snapshot(id);
     let format = core.aof.rewrites.finish(id)?;
     let mut history = Vec::new();

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! At any moment the files in the manifest hold all data: until the new base file is in its place, these are the old
-//! base file and all incremental files. Files that are no longer needed stay in the manifest as history until just
-//! before they are deleted. A start does not delete them.
+//! base file and all incremental files. Files that are no longer needed stay in the manifest as history until they
+//! are deleted. After a crash, the next rewrite does that.
 //!
 //! An AOF that is turned on while the server runs has no base file yet. Its commands go to a temporary file, which
 //! becomes the first incremental file when the base file is complete. If the process dies before that, there is no AOF,
@@ -295,26 +295,48 @@ impl Aof {
         Ok(())
     }
 
-    /// Removes the history from the manifest and returns its files, which the caller deletes. Returns none if the
-    /// manifest cannot be saved.
-    pub(super) fn clear_history(&mut self) -> Vec<PathBuf> {
-        let paths: Vec<PathBuf> =
-            self.manifest.history().iter().map(|entry| self.folder.path(&entry.name)).collect();
-        if !paths.is_empty() {
-            let mut manifest = self.manifest.clone();
-            manifest.clear_history();
-            if self.folder.save_manifest(&manifest).is_err() {
-                return Vec::new();
+    /// Deletes the history, and then removes it from the manifest, so that a crash leaves no file that nothing names. The
+    /// space is freed when the returned files are closed.
+    pub(super) fn clear_history(&mut self) -> Vec<fs::File> {
+        let mut open = Vec::new();
+        for path in self.manifest.history().iter().map(|entry| self.folder.path(&entry.name)) {
+            notice!("Removing {} in the background", path.display());
+            open.extend(fs::File::open(&path));
+            if let Err(e) = fs::remove_file(&path)
+                && e.kind() != io::ErrorKind::NotFound
+            {
+                warning!("Failed to remove {}: {e}", path.display());
             }
+        }
+        let mut manifest = self.manifest.clone();
+        manifest.clear_history();
+        if !self.manifest.history().is_empty() && self.folder.save_manifest(&manifest).is_ok() {
             self.manifest = manifest;
         }
-        paths
+        open
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::Core;
+    use crate::core::testing::TestFolder;
+
+    #[test]
+    fn old_files_are_deleted_before_the_manifest_forgets_them() {
+        let (home, aof) = (TestFolder::new(), &mut Core::for_test().aof);
+        aof.folder = aof.folder.in_home(&home.0);
+        let old = aof.folder.path(aof.manifest.begin_incremental("old"));
+        aof.manifest.retire_all();
+        let obstacle = aof.folder.path("appendonly.aof.manifest");
+        fs::create_dir_all(&obstacle).and(fs::write(&old, "")).unwrap();
+        aof.clear_history();
+        assert_eq!((old.exists(), aof.manifest.history().len()), (false, 1));
+        fs::remove_dir(obstacle).unwrap();
+        aof.clear_history();
+        assert!(aof.manifest.history().is_empty());
+    }
 
     #[test]
     fn repeated_failures_delay_a_rewrite_unless_it_is_urgent_or_a_client_asks_for_it() {
