@@ -253,8 +253,10 @@ impl Judge<'_> {
 
     /// Why one shard of a cluster may lose its part of a write while another keeps its own.
     fn loss_of_one_part(&self, write: &Write) -> Option<Exception> {
-        // Without the directive, such a write must be refused, unless a script hides it behind a declared hash tag.
-        let is_allowed = self.setup.allows_cross_slot || write.hides_keys;
+        // Without a directive, such a write must be refused, unless a script hides it behind a declared hash tag.
+        let is_allowed = self.setup.allows_cross_slot
+            || write.hides_keys
+            || self.setup.splits_commands && matches!(write.effect, Effect::Replace | Effect::Clear);
         let are_parted = self.moves_with(write).any(|moved| moved.is_between_processes);
         let is_interrupted = self.setup.is_synchronous && write.outcome == Outcome::Unknown && is_allowed;
         CORES_APART

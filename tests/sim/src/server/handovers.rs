@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::books::{Outcome, Write};
 use super::checks::{self, HEALS, Unmet};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
@@ -76,6 +77,13 @@ async fn promote(world: &'static World, step: Step, dice: &mut Dice) -> Option<(
     let (old, new) = (world.master.get(), dice.pick(&world.followers()));
     world.ask(Node::ingress(new), "PING").await?;
     let process = world.machines[new].running()?;
+    // A write from its last time as the master would be applied beside those of the present one.
+    let is_on_its_way =
+        |write: &Write| write.machine == new && write.outcome == Outcome::Unknown && write.over.is_none();
+    if world.books.borrow().writes.iter().any(is_on_its_way) {
+        kernel::count("a promotion is left out, because a write is still on its way to that follower");
+        return None;
+    }
     begin(world, Some(new));
     world.machines.iter().take(world.setup.machines).for_each(|machine| machine.follows.set(Some(new)));
     world.machines[new].follows.set(None);

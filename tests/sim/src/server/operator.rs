@@ -251,7 +251,8 @@ pub async fn flush(world: &'static World, step: Step, dice: &mut Dice) -> Option
         |record: &usize| world.books.borrow_mut().enter(*record, Effect::Clear, [true; 2], sent).number;
     let writes: Vec<usize> = records.iter().map(enter).collect();
     for number in &writes {
-        world.books.borrow_mut().writes[*number].is_split = !is_whole;
+        let write = &mut world.books.borrow_mut().writes[*number];
+        (write.is_split, write.machine) = (!is_whole, machine);
     }
     let order = dice.pick(&["FLUSHALL SYNC", "FLUSHALL ASYNC"]);
     kernel::note(format_args!("to {node}: {order}"));

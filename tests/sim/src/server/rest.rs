@@ -11,7 +11,7 @@ use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::moves::is_migrating;
 use super::requests::{Request, judge, parse_reading, reading};
-use super::tally::OLD_IMPORT;
+use super::tally::{LATE_REWRITE, OLD_IMPORT};
 use super::topology::{View, survey};
 use super::world::World;
 use super::{followers, synchronous};
@@ -77,6 +77,17 @@ async fn cancel_old_imports(world: &'static World, views: &[View]) {
     }
 }
 
+/// As in Redis, a rewrite that has failed three times is put off. The operator does not wait for the one of CONFIG SET dir.
+async fn hasten_move_of_aof(world: &'static World, node: Node, info: &Value) {
+    let has_moved = world.machines[node.machine].dir.get() != "/data";
+    let is_put_off =
+        info.field("aof_rewrite_scheduled") == "1" && info.number("aof_rewrites_consecutive_failures") >= 3;
+    if has_moved && is_put_off && info.field("aof_last_write_status") == "ok" {
+        LATE_REWRITE.count();
+        world.order(node, "BGREWRITEAOF").await;
+    }
+}
+
 async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<View>, Unmet> {
     let views = survey(world, machine).await;
     if let Some(node) =
@@ -88,6 +99,7 @@ async fn healed_cluster(world: &'static World, machine: usize) -> Result<Vec<Vie
     checks::nodes_agree(&views)?;
     for View { node, .. } in &views {
         let info = answer(world, *node, "INFO persistence replication").await?;
+        hasten_move_of_aof(world, *node, &info).await;
         checks::core_is_at_rest(*node, &info, &answer(world, *node, "CLUSTER INFO").await?)?;
         if is_migrating(world, *node).await {
             return Err((HEALS, format!("{node} is still migrating slots")));

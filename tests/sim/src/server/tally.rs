@@ -76,6 +76,7 @@ exceptions! {
     }
     HEALS {
         OLD_IMPORT: "a node that could not write nodes.conf starts with an old import",
+        LATE_REWRITE: "after three failures, the rewrite that moves an AOF waits for a minute",
     }
     STARTS_AND_EXITS {
         AOF_HOLE: "a power cut after a failed fsync damages the AOF",
