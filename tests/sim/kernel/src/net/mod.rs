@@ -275,12 +275,13 @@ impl Kernel {
     fn lose_segments(&mut self, id: usize) {
         let lost = take(&mut self.sockets[id].on_the_way);
         let (Some((_, first)), Some(peer)) = (lost.front(), self.sockets[id].peer) else { return };
+        let has_reset = lost.iter().any(|(_, segment)| matches!(segment, Segment::Reset));
         match (first, self.sockets[peer].state) {
             (Segment::Accept | Segment::Reset, State::Connecting) => {
                 self.sockets[peer].peer = None;
                 self.transmit(peer, Segment::Connect);
             }
-            (Segment::Reset, State::Connected) if self.sockets[peer].unread_bytes > 0 => {
+            (_, State::Connected) if has_reset && self.sockets[peer].unread_bytes > 0 => {
                 self.transmit(peer, Segment::Data(Vec::new()));
             }
             _ => {}
