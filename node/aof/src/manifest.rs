@@ -105,6 +105,12 @@ impl Manifest {
                 reason,
             })?;
         }
+        // A rewrite with the AOF off leaves no incremental file but those of the history, which may still exist.
+        let retired = manifest.history.iter().filter(|entry| entry.name.ends_with(".incr.aof"));
+        manifest.incremental_seq = retired.map(|entry| entry.seq).fold(manifest.incremental_seq, u64::max);
+        // Earlier versions have used such a name again.
+        let live = Vec::from_iter(manifest.files().map(|entry| entry.name.clone()));
+        manifest.history.retain(|entry| !live.contains(&entry.name));
         Ok(manifest)
     }
 
@@ -279,6 +285,14 @@ mod tests {
         again.clear_history();
         assert_eq!(again.begin_incremental("a.aof"), "a.aof.3.incr.aof");
         assert_eq!(again.files().map(|f| f.seq).collect::<Vec<_>>(), [2, 2, 3]);
+    }
+
+    #[test]
+    fn no_file_is_both_history_and_in_use() {
+        let old = "file a.1.incr.aof seq 1 type h\n";
+        assert_eq!(Manifest::parse(old.as_bytes()).unwrap().begin_incremental("a"), "a.2.incr.aof");
+        let both = Manifest::parse(format!("{old}file a.1.incr.aof seq 1 type i\n").as_bytes()).unwrap();
+        assert_eq!((both.history().len(), both.incremental().len()), (0, 1));
     }
 
     #[test]
