@@ -45,6 +45,8 @@ pub struct Home {
     pub files: DataFiles,
     /// Whether the core needs its data.
     pub role: Role,
+    /// This start removes the core.
+    pub is_leaving: bool,
     pub(crate) node: String,
     pub(crate) slots: SlotSet,
     /// What the RDB file holds, if there is one.
@@ -59,9 +61,13 @@ pub struct Home {
     pub(crate) has_manifest: bool,
     pub(crate) has_old_aof: bool,
     /// The manifest has a second name. A rewrite replaces it, so its files are kept already.
-    pub(crate) is_aof_kept: bool,
+    pub is_aof_kept: bool,
     /// The base and incremental files in the folder, whether or not a manifest names them.
     pub(crate) parts: Vec<String>,
+    /// The incremental files among them that have content, and that the manifest does not name.
+    pub(crate) unlisted: Vec<String>,
+    /// When the last of them was changed. A copy may seem newer than it is, which never makes a start pass over it.
+    pub(crate) aof_written_us: u64,
     /// It is empty unless `appendonly` is on.
     pub log: Log,
 }
@@ -108,6 +114,19 @@ impl Directory {
     }
 }
 
+/// See [`Home::unlisted`].
+fn unlisted(path: &Path, prefix: &str, parts: &[String]) -> Vec<String> {
+    let Ok(manifest) = log::read_manifest(path) else { return Vec::new() };
+    let is_unlisted = |name: &&String| {
+        let number = name[prefix.len()..].strip_prefix('.').and_then(|rest| rest.strip_suffix(".incr.aof"));
+        number.is_some_and(|number| number.parse::<u64>().is_ok())
+            && manifest.files().chain(manifest.history()).all(|entry| entry.name != **name)
+            && fs::symlink_metadata(path.with_file_name(name))
+                .is_ok_and(|file| file.is_file() && file.len() > 0)
+    };
+    parts.iter().filter(is_unlisted).cloned().collect()
+}
+
 impl Home {
     fn read(
         config: &Config,
@@ -143,7 +162,17 @@ impl Home {
                 .is_some_and(|rest| rest.is_empty() || rest.contains(".base.") || rest.contains(".incr."))
         };
         let holding = |path: &Path| Holding::of_file(path).unwrap_or_default();
+        let parts = Vec::from_iter(entries(&aof_folder).map(|path| name_of(&path)).filter(is_part));
+        let paths = parts.iter().map(|name| aof_folder.join(name)).chain([files.old_aof.clone()]);
+        // An archive may have dropped the times.
+        let changed_us = |file: fs::Metadata| match file.mtime() {
+            ..=0 => u64::MAX,
+            second => {
+                (second as u64).saturating_mul(1_000_000).saturating_add(file.mtime_nsec() as u64 / 1000)
+            }
+        };
         Home {
+            is_leaving: false,
             role: match myself.is_master() && (!myself.slots.is_empty() || state.has_open_slots()) {
                 true => Role::Owner,
                 false if state.nodes().count() > 1 => Role::Spare,
@@ -151,15 +180,17 @@ impl Home {
             },
             slots: myself.slots.clone(),
             dump: files.dump.exists().then(|| holding(&files.dump)),
-            is_dump_replaceable: config.persistence.appendonly && files.is_replaceable(),
+            is_dump_replaceable: files.is_replaceable(),
             moved: Dump::kept_beside(&files.dump).iter().map(|dump| dump.holding.stamp).collect(),
             temporary: temporary.map(|path| Dump { holding: holding(&path), path }).collect(),
             has_previous_aof,
             has_manifest: manifest.exists(),
             has_old_aof: files.old_aof.is_file(),
             is_aof_kept: fs::metadata(&manifest).is_ok_and(|manifest| manifest.nlink() > 1),
-            parts: entries(&aof_folder).map(|path| name_of(&path)).filter(is_part).collect(),
-            log: Log { manifest, ..Log::default() },
+            unlisted: unlisted(&manifest, prefix, &parts),
+            aof_written_us: paths.flat_map(fs::metadata).map(changed_us).max().unwrap_or(0),
+            parts,
+            log: Log::at(manifest),
             node,
             files,
         }

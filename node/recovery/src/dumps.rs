@@ -85,19 +85,27 @@ impl Holding {
 
     /// What the file at `path` says that it holds. Only its beginning is read.
     pub fn of_file(path: &Path) -> Option<Holding> {
-        let mut file = path.is_file().then(|| File::open(path))?.ok()?;
-        let (mut loader, mut buffer) = (Loader::new(false, Versions::default()), [0; 4096]);
-        loop {
-            match loader.next(&Limits::default()).ok()? {
-                Some(Event::Aux(name, text)) if name == Holding::FIELD.as_bytes() => {
-                    return Holding::parse(&String::from_utf8_lossy(&text));
-                }
-                Some(Event::Aux(..)) => {}
-                Some(_) => return None,
-                None => {
-                    let len = file.read(&mut buffer).ok().filter(|len| *len > 0)?;
-                    loader.feed(&buffer[..len]);
-                }
+        Holding::parse(&read_field(path, Holding::FIELD)?)
+    }
+}
+
+/// The auxiliary field of an AOF base file that says which of several cores has written it.
+pub const BASE_CORE: &str = "aof-core";
+
+/// An auxiliary field at the beginning of an RDB file.
+pub(crate) fn read_field(path: &Path, field: &str) -> Option<String> {
+    let mut file = path.is_file().then(|| File::open(path))?.ok()?;
+    let (mut loader, mut buffer) = (Loader::new(false, Versions::default()), [0; 4096]);
+    loop {
+        match loader.next(&Limits::default()).ok()? {
+            Some(Event::Aux(name, text)) if name == field.as_bytes() => {
+                return Some(String::from_utf8_lossy(&text).into_owned());
+            }
+            Some(Event::Aux(..)) => {}
+            Some(_) => return None,
+            None => {
+                let len = file.read(&mut buffer).ok().filter(|len| *len > 0)?;
+                loader.feed(&buffer[..len]);
             }
         }
     }

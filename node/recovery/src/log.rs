@@ -9,6 +9,7 @@ use aof::{Anchor, End, History, Item, Manifest, Mark, Place, Relation};
 use base::probe;
 use config::{Config, MismatchedFiles, reason};
 
+use crate::dumps::{BASE_CORE, read_field};
 use crate::refusal::{self, Refusal};
 use crate::{Home, Role};
 
@@ -21,8 +22,9 @@ pub struct Log {
     pub(crate) manifest: PathBuf,
     /// Why it cannot be read.
     pub(crate) flaw: Option<Refusal>,
-    /// The base file. It is not read here.
+    /// The base file. Only its beginning is read here.
     pub base: Option<PathBuf>,
+    pub(crate) base_core: Option<u16>,
     pub(crate) is_rewritten: bool,
     /// The incremental files, each with its size.
     pub files: Vec<(PathBuf, u64)>,
@@ -131,10 +133,13 @@ impl Log {
         Log::read(config, manifest, Limit { second, run: None }, true)
     }
 
+    /// One whose files are not read.
+    pub(crate) fn at(manifest: PathBuf) -> Log {
+        Log { is_outdated: manifest.with_extension("outdated").exists(), manifest, ..Log::default() }
+    }
+
     fn read(config: &Config, manifest: PathBuf, limit: Limit, is_alone: bool) -> Log {
-        let is_outdated = manifest.with_extension("outdated").exists();
-        let mut log =
-            Log { manifest, is_outdated, history: History::new(may_rewind(config)), ..Log::default() };
+        let mut log = Log { history: History::new(may_rewind(config)), ..Log::at(manifest) };
         log.flaw = log.add_files(config, limit, is_alone).err();
         log
     }
@@ -153,6 +158,7 @@ impl Log {
             if fs::metadata(&path).map_err(unreadable)?.len() == 0 && base.name.ends_with(".rdb") {
                 return Err(unreadable(io::Error::other("it is empty")));
             }
+            self.base_core = read_field(&path, BASE_CORE).and_then(|core| core.parse().ok());
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);
         }
         manifest.incremental().iter().map(|file| folder.join(&file.name)).try_for_each(|path| {

@@ -8,7 +8,7 @@
 //! | The end of a rewrite | The new manifest. The siblings had synced all that its base file relies on. | Loads it; leaves the old files |
 //! | A save | Temporary files that no manifest names | Deletes them |
 //! | The end of a save | The new manifest, and files that lack their names | Renames them |
-//! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs, or to the last save |
+//! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs. If they are incomplete, to a later save. |
 //! | An import | [`Operation::Import`] | Imports again |
 
 use std::path::PathBuf;
@@ -58,11 +58,11 @@ pub enum Step {
     RestorePreviousAof,
     /// Notes that the AOF lacks later writes.
     MarkOutdated,
-    /// Keeps the AOF aside, because it is not of one state with the others.
+    /// Keeps the AOF aside, because the AOFs lack the data of a core.
     SetAofAside,
     /// Notes that [`Operation::NewAofs`] is undone.
     EndGoingBack,
-    /// Keeps these files of an AOF aside, because they have no manifest. Those of a new one would get the same names.
+    /// Keeps these files of an AOF aside, because no manifest names them. New ones would get the same names.
     SetPartsAside(Vec<String>),
     /// Gives the RDB file a second name, because the next save replaces it.
     KeepDump,
@@ -100,6 +100,10 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let needed =
         Vec::from_iter(homes.iter().map(|home| !plan.imports && (home.role == Role::Owner || has_no_state)));
     let goes_back = directory.unfinished == Some(Operation::NewAofs);
+    let is_between_aofs = |home: &&Home| home.has_previous_aof && !home.has_manifest;
+    if let Some(home) = homes.iter().find(is_between_aofs).filter(|_| !goes_back) {
+        return Err(refusal::lost_note(&home.files, &homes[0].files));
+    }
     let member = |core: usize| {
         let Home { log, node, .. } = &homes[core];
         // An RDB file that says nothing about itself was put there on purpose.
@@ -108,11 +112,13 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
             history: &log.history,
             node,
             is_needed: needed[core] && !is_restored,
-            is_outdated: log.is_outdated || goes_back,
+            is_outdated: log.is_outdated || goes_back && homes[core].has_previous_aof,
         }
     };
     let members = Vec::from_iter((0..homes.len()).map(member));
-    let loads_aofs = appendonly && (!goes_back || are_one_state(homes, &members));
+    let has_later_save = has_later_save(homes, &dumps);
+    let drops_aofs = drops_aofs(directory, config, &members, has_later_save)?;
+    let loads_aofs = appendonly && !drops_aofs;
     if loads_aofs {
         plan.cuts = cut_logs(directory, config, members)?;
     }
@@ -124,8 +130,8 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
         });
         let previous = if goes_back { Step::RestorePreviousAof } else { Step::RemovePreviousAof };
         plan.add(core, home.has_previous_aof, previous);
-        plan.add(core, goes_back && home.has_manifest, Step::MarkOutdated);
-        plan.add(core, appendonly && !loads_aofs && home.aof().is_some(), Step::SetAofAside);
+        plan.add(core, (goes_back || loads_aofs && has_later_save) && home.has_manifest, Step::MarkOutdated);
+        plan.add(core, drops_aofs && home.aof().is_some(), Step::SetAofAside);
     }
     plan.add(0, goes_back, Step::EndGoingBack);
     let needs_save =
@@ -136,20 +142,54 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     for (core, home) in homes.iter().enumerate() {
         let is_replaceable = home.is_dump_replaceable && dumps[core] == home.dump.as_ref();
         plan.add(core, appendonly && dumps[core].is_some() && !is_replaceable, Step::KeepDump);
-        plan.keep_unread_aof(core, home, appendonly);
+        if !drops_aofs || home.aof().is_none() {
+            plan.keep_unread_aof(core, home, appendonly);
+        }
     }
     Ok(plan)
 }
 
-/// Whether the AOFs from before [`Operation::NewAofs`] belong together. While the AOF was off, cores may have been added,
-/// and BGREWRITEAOF may have left a base file without a log. Damage is no reason to pass over them.
-fn are_one_state(homes: &[Home], members: &[Member<'_>]) -> bool {
+/// Whether `dumps` were saved with the AOF off, after its last write.
+fn has_later_save(homes: &[Home], dumps: &[Option<&Holding>]) -> bool {
+    let written = homes.iter().map(|home| home.aof_written_us).max().unwrap_or(0);
+    let is_later = |home: &Home, dump: &Holding| {
+        dump.stamp > written && !(home.is_dump_replaceable && home.dump.as_ref() == Some(dump))
+    };
+    homes.len() > 1 && homes.iter().zip(dumps).any(|(home, dump)| dump.is_some_and(|it| is_later(home, it)))
+}
+
+/// Whether the AOFs give way to the last save. While the AOF is off, slots can move to a core that has none, or from a core
+/// that is then removed with its AOF.
+fn drops_aofs(
+    directory: &Directory,
+    config: &Config,
+    members: &[Member<'_>],
+    has_later_save: bool,
+) -> Result<bool, Refusal> {
+    let (homes, appendonly) = (&directory.homes, config.persistence.appendonly);
+    let goes_back = directory.unfinished == Some(Operation::NewAofs);
+    let with_aof = || homes.iter().filter(|home| home.aof().is_some());
+    let was_off = goes_back || with_aof().all(|home| home.log.is_outdated);
+    if let Some(home) = with_aof().find(|home| home.is_leaving).filter(|_| was_off || has_later_save) {
+        let may_drop = !appendonly || was_off && has_later_save;
+        return may_drop.then_some(true).ok_or_else(|| refusal::needed_aof(&home.files, homes.len()));
+    }
     let needed = || homes.iter().zip(members).filter(|(_, member)| member.is_needed).map(|(home, _)| home);
-    let is_snapshot =
-        |home: &Home| home.log.files.is_empty() && (home.aof().is_some() || home.dump.is_some());
-    needed().any(|home| home.log.flaw.is_some() || home.log.is_corrupt())
-        || (needed().count() < 2 || !needed().any(is_snapshot))
-            && aof::recover(members, Trust::Rewind).is_ok()
+    let is_damaged = needed().any(|home| home.log.flaw.is_some() || home.log.is_corrupt());
+    if !appendonly || !goes_back || is_damaged || with_aof().count() == 0 {
+        return Ok(false);
+    }
+    let mut lacking = needed().filter(|home| home.aof().is_none());
+    if has_later_save {
+        return Ok(lacking.count() > 0 || aof::recover(members, Trust::Rewind).is_err());
+    }
+    // A start that has made the other AOFs from the same save has kept this file.
+    match lacking.find(|home| home.dump.is_some() && !home.is_dump_replaceable) {
+        Some(home) if config.ringmaster.load_mismatched_files != MismatchedFiles::AsIs => {
+            Err(refusal::no_previous_aof(&home.files))
+        }
+        _ => Ok(false),
+    }
 }
 
 /// Takes the AOFs back to the last state that they have in common.
@@ -169,13 +209,16 @@ fn cut_logs(
         MismatchedFiles::No if !logs().any(|(_, log)| log.is_corrupt()) => Trust::Crash(directory.boot),
         MismatchedFiles::No | MismatchedFiles::Rewind => Trust::Rewind,
     };
+    if let Some((core, base)) = logs().find_map(|(core, log)| Some((core, log.foreign_base()?))) {
+        return Err(refusal::foreign_base(base).of_core(core));
+    }
     let mut places = match logs().find(|(_, log)| log.is_pinned) {
         Some((core, _)) => Err(Mismatch::Fixed { core: core as u16 }),
         None => aof::recover(&members, trust),
     }
     .map_err(|mismatch| refusal::mismatch(&mismatch, &directory.homes))?;
     // An outdated log holds no other back. But if all are, the AOF was turned off, which has reached one core after another.
-    if members.iter().all(|member| member.is_outdated) {
+    if directory.unfinished == Some(Operation::NewAofs) || members.iter().all(|member| member.is_outdated) {
         members.iter_mut().for_each(|member| member.is_outdated = false);
         places = aof::recover(&members, Trust::Rewind).unwrap_or(places);
     }
@@ -197,6 +240,12 @@ impl Log {
         self.flaw.clone().map_or(Ok(()), Err)?;
         self.tail.iter().try_for_each(|tail| tail.check(config))?;
         Ok(self.end.map(|end| self.cut_at(end)).unwrap_or_default())
+    }
+
+    /// The base file, if another core has written it than the one that has begun the incremental files.
+    fn foreign_base(&self) -> Option<&PathBuf> {
+        let is_foreign = self.base_core? != self.first_anchor.as_ref()?.core;
+        self.base.as_ref().filter(|_| is_foreign)
     }
 
     fn cut_at(&self, place: Place) -> Cut {
@@ -302,8 +351,9 @@ impl Plan {
     /// An AOF that is off stays where it is, as in Redis, so that a start with the other setting still finds it.
     fn keep_unread_aof(&mut self, core: usize, home: &Home, appendonly: bool) {
         let (old, folder) = (home.files.old_aof.display(), home.files.aof_folder.display());
+        let unlisted = if home.has_manifest { &home.unlisted } else { &home.parts };
+        self.add(core, !unlisted.is_empty(), Step::SetPartsAside(unlisted.clone()));
         if !home.parts.is_empty() {
-            self.add(core, !home.has_manifest, Step::SetPartsAside(home.parts.clone()));
             let warning = format!("{old} is not read: it was replaced by {folder}");
             self.add(core, home.has_manifest && home.has_old_aof, Step::Warn(warning));
         }

@@ -6,7 +6,7 @@ use std::path::Path;
 use aof::{Anchor, ManifestError, Mismatch};
 use config::{Config, reason};
 
-use crate::{Home, Tail, name_of};
+use crate::{DataFiles, Home, Tail, name_of};
 
 /// Why a start is refused.
 #[derive(Debug, Clone)]
@@ -166,6 +166,38 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
         ),
         format!("The AOF of core {core} ({}) {summary}.", log.manifest.display()),
     )
+}
+
+pub(crate) fn foreign_base(path: &Path) -> Refusal {
+    let what = format!("{} is the base file of another core.", path.display());
+    let way_out = "Put the right file back. To start without its keys, set load-mismatched-files to as-is for one start, \
+                   and run BGREWRITEAOF.";
+    Refusal::new(format!("{what} {way_out}"), what)
+}
+
+pub(crate) fn lost_note(files: &DataFiles, first: &DataFiles) -> Refusal {
+    Refusal::from(format!(
+        "{} has not been replaced by a complete AOF, but {} is missing. To go back to the previous AOFs, write the line \
+         'new-aofs' to that file. To start without that directory, move it away.",
+        files.previous_aof().display(),
+        first.dump.with_file_name("unfinished").display()
+    ))
+}
+
+pub(crate) fn no_previous_aof(files: &DataFiles) -> Refusal {
+    Refusal::from(format!(
+        "The core in {} has no AOF, and its snapshot may be older than the AOFs of the others. Put its AOF back. Or set \
+         appendonly to no, which loads the last snapshot.",
+        files.dump.with_file_name("").display()
+    ))
+}
+
+pub(crate) fn needed_aof(files: &DataFiles, cores: usize) -> Refusal {
+    Refusal::from(format!(
+        "{} may have the only copy of slots that have left its core while the AOF was off. Start once with cores {cores}. \
+         Or set appendonly to no, which loads the last snapshot.",
+        files.aof_folder.display()
+    ))
 }
 
 pub(crate) fn save_manifest(path: &Path, what: &str) -> Refusal {

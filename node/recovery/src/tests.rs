@@ -13,7 +13,8 @@ use crate::{DataFiles, Directory, Home, Operation, Role, Step, plan};
 /// Each row has the settings, the files of each core, and the plan or a part of the refusal.
 ///
 /// `dump=1` is an RDB file of the first save, and `dump=0` one of Redis. `run=1` begins an AOF. In it, `set` is a write, `tx` a
-/// share of a transaction, and `next` the end of a file. An offset counts the words before it.
+/// share of a transaction, and `next` the end of a file. An offset counts the words before it. An AOF is newer than
+/// all saves unless it is `old`.
 const TABLE: &str = "
     # Snapshots
     saved=1       | dump=1        | dump=1         | Dump, Dump
@@ -36,6 +37,7 @@ const TABLE: &str = "
     aof           | run=1 bad                      | ! Bad file format
     aof           | run=1 dump=0                   | KeepDump Aof
     aof           | run=1 dump=1 replaceable       | Aof
+    aof           | base unlisted                  | SetPartsAside Aof
     aof           | parts dump=1                   | KeepDump SetPartsAside Dump
                   | run=1                          | Warn KeepAof Nothing
     # Logs that end at different points, also during a rewrite
@@ -49,6 +51,7 @@ const TABLE: &str = "
     aof           | run=1 tx #SAFE:1:1       | run=1      | ! truncated or older
     aof rewind    | run=1 tx #SAFE:1:1       | run=1      | cut=1 Aof, Aof
     aof rewind    | run=1 tx #FIXED:1:1      | run=1      | ! cannot go back
+    aof           | run=1 base-of=0   | run=1 base-of=0   | ! Core 1: base is the base file of another core
     aof           | run=2 set                | run=1 set  | ! is older than that of core 0
     aof           | run=1 tx                 |            | ! is missing
     aof as-is     | run=1 tx                 |            | Aof, Nothing
@@ -63,9 +66,21 @@ const TABLE: &str = "
     aof             | run=2 previous    | run=2  | RemovePreviousAof Aof, Aof
     aof new saved=1 | previous dump=1   | dump=1 | RestorePreviousAof EndGoingBack KeepDump Dump, KeepDump Dump
     aof new         | run=1 tx previous | run=1  | cut=1 RestorePreviousAof MarkOutdated EndGoingBack Aof, MarkOutdated Aof
-    aof new         |                   | base   | EndGoingBack Nothing, MarkOutdated SetAofAside Nothing
+    aof new         | base              | base   | MarkOutdated EndGoingBack Aof, MarkOutdated Aof
+    aof             | previous dump=1   | dump=1 | ! unfinished is missing
     aof new         | run=1 bad         | run=1  | ! Bad file format
     new             | previous          |        | RestorePreviousAof EndGoingBack Nothing, Nothing
+    aof new         | run=1 tx #SAFE:1:1 previous | run=1       | ! truncated or older
+    aof new saved=1 | run=1 tx dump=1             | base dump=1 | ! was emptied
+    # Cores that were added or are removed after the AOF was off
+    aof new saved=1 | base old dump=1 | dump=1 | MarkOutdated SetAofAside EndGoingBack KeepDump Dump, KeepDump Dump
+    aof new saved=1 | base dump=1     | dump=1 | ! has no AOF
+    aof saved=1     | dump=1          | base old outdated dump=1 leaving | KeepDump Dump, SetAofAside KeepDump Dump
+    aof saved=1     | base old dump=1 | base old dump=1         | MarkOutdated KeepDump Aof, MarkOutdated KeepDump Aof
+    saved=1         | base old dump=1 | base old dump=1 leaving | SetAofAside Dump, SetAofAside Dump
+    aof saved=1     | base old dump=1 | base old dump=1 leaving | ! Start once with cores 2
+    aof new         | run=1           | run=1 set leaving       | ! Start once with cores 2
+    aof             | run=1           | run=1 set leaving       | Aof, Aof
 ";
 
 fn words(text: &str) -> impl Iterator<Item = (&str, u64)> {
@@ -97,6 +112,10 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
             "outdated" => home.log.is_outdated = true,
             "parts" => home.parts.push("incr".to_owned()),
             "base" => home.has_manifest = true,
+            "base-of" => (home.log.base, home.log.base_core) = (Some("base".into()), Some(number as u16)),
+            "unlisted" => home.unlisted.push("incr".to_owned()),
+            "leaving" => (home.is_leaving, home.role) = (true, Role::Spare),
+            "old" => {}
             "next" => end_file(&mut home, 100, false),
             "torn" | "bad" => end_file(&mut home, offset, word == "bad"),
             "set" => add(Item::Commands(5)),
@@ -106,6 +125,7 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
         }
     }
     home.has_manifest |= home.log.anchor.is_some();
+    home.aof_written_us = if home.has_manifest && !text.contains("old") { u64::MAX } else { 0 };
     if home.log.anchor.is_some() && home.log.tail.is_none() {
         end_file(&mut home, 100, false);
     }

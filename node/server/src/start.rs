@@ -74,7 +74,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let mut clusters = cluster_state::load_clusters(&config, &locations)?;
     resize::forget(&config, &mut clusters, &gone);
     let homes = Vec::from_iter(locations.iter().map(|location| folder(&config, location)));
-    let plan = storage::recover_files(&config, &homes, &clusters)?;
+    let plan = storage::recover_files(&config, &homes, &clusters, homes.len())?;
     // Only now, so that the files are not expected to hold slots that their cores did not have.
     let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);

@@ -86,6 +86,45 @@ fn a_rewrite_while_the_aof_is_off_counts_only_if_all_cores_make_one() {
     }
 }
 
+/// Kills the process while a core with keys writes the base file of its new AOF.
+fn kill_while_enabling(pair: &mut Pair) {
+    pair.ask("CONFIG SET rdb-key-save-delay 1000000000 appendonly yes");
+    wait_until("all have begun", || (0..2).all(|core| pair.path(core, "appendonlydir.before-sync").exists()));
+    pair.process.kill();
+}
+
+#[test]
+fn base_files_without_logs_are_loaded_after_a_kill_but_only_by_their_cores() {
+    let mut pair = Pair::start(&[]);
+    pair.ask("MSET a 1 b 1");
+    pair.ask("BGREWRITEAOF");
+    wait_until("it is rewritten", || (0..2).all(|core| pair.core(core).info("aof_rewrites") == "1"));
+    kill_while_enabling(&mut pair);
+    let unlisted = pair.path(0, "appendonlydir.before-sync/appendonly.aof.1.incr.aof");
+    fs::write(unlisted, encode(&["INCR", "b"])).unwrap();
+    for _ in 0..2 {
+        pair.restart(&AOF);
+        assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
+        pair.process.kill();
+    }
+    let [first, second] = [0, 1].map(|core| pair.path(core, "appendonlydir/appendonly.aof.1.base.rdb"));
+    fs::copy(first, second).unwrap();
+    assert_names(&pair.ctl(&["check"]).unwrap_err(), &["the base file of another core"]);
+}
+
+#[test]
+fn the_check_misses_the_first_core_but_no_snapshot_beside_an_aof() {
+    for appendonly in ["yes", "no"] {
+        let mut pair = Pair::start(&["--appendonly", appendonly]);
+        assert_eq!([pair.ask("MSET a 1 b 1"), pair.ask("SAVE")], ["+OK"; 2]);
+        assert!(pair.process.end());
+        fs::remove_file(pair.path(0, "dump.rdb")).unwrap();
+        assert_eq!(pair.ctl(&["check"]).is_ok(), appendonly == "yes");
+        fs::remove_dir_all(pair.path(0, "")).unwrap();
+        assert_names(&pair.ctl(&["check"]).unwrap_err(), &["the directory of a core is missing"]);
+    }
+}
+
 #[test]
 fn damage_in_the_first_write_of_a_run_is_cut_off() {
     for (run, is_rewritten, left) in [(0, false, "*[0, 0]"), (1, false, "*[1, 1]"), (0, true, "")] {

@@ -8,7 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use aof::Anchor;
 use config::{Config, MismatchedFiles};
-use recovery::{Cut, Directory, Log, Refusal, Role, Source, Step, entries, name_of, plan};
+use recovery::{Cut, Directory, Home, Log, Refusal, Role, Source, Step, entries, name_of, plan};
 
 use super::mend::Change;
 use super::{Findings, beginning, homes, is_snapshot, is_state, lock, manifest_in, new_state};
@@ -48,6 +48,31 @@ fn for_repair(mut config: Config) -> Config {
     config
 }
 
+/// Says so if the files tell of a core that has no folder in `dir`. A start knows that from `port` and `cores`.
+fn missing_core(dir: &Path, directory: &Directory) -> Option<String> {
+    let homes = &directory.homes;
+    let time = |path: PathBuf| name_of(&path).split_once(".removed-")?.1.parse::<u64>().ok();
+    let known_since =
+        |us: u64| homes.len() + entries(dir).filter_map(time).filter(|ms| *ms >= us / 1000).count();
+    let anchors = homes.iter().filter(|home| !home.log.is_outdated).flat_map(|home| &home.log.anchor);
+    let anchor =
+        anchors.max_by_key(|anchor| anchor.run).filter(|it| usize::from(it.cores) > known_since(it.run));
+    let what = match (anchor, &homes[..]) {
+        (Some(anchor), _) => format!("The AOF is that of {} cores", anchor.cores),
+        // The plan compares the RDB files of several.
+        (None, [home]) => {
+            let saved = directory.last_save.iter().flatten().filter(|entry| !entry.slots.is_empty()).count();
+            let (stamp, commit) = home.dump.as_ref().map_or((0, &[][..]), |dump| (dump.stamp, &dump.commit));
+            let is_later_core =
+                commit.iter().position(|it| *it == stamp).map_or(commit.first() > Some(&0), |core| core > 0);
+            (is_later_core || saved > known_since(stamp))
+                .then(|| format!("The RDB files are those of {} cores", saved.max(commit.len())))?
+        }
+        _ => return None,
+    };
+    Some(format!("{what}, but the directory of a core is missing."))
+}
+
 impl Findings {
     pub(super) fn add_directory(&mut self, dir: &Path, to: Option<u64>) -> Result<()> {
         let folders = homes(dir);
@@ -84,8 +109,17 @@ impl Findings {
         let refusal = plan(&directory, &config).err();
         config.persistence.appendonly = false;
         let without_aof = plan(&directory, &config).err().filter(|_| repairing.persistence.appendonly);
-        self.remarks
-            .extend(without_aof.map(|why| format!("A start with appendonly no is refused. {}", why.summary)));
+        if let Some(why) =
+            without_aof.filter(|why| refusal.as_ref().is_none_or(|it| it.summary != why.summary))
+        {
+            let remark = format!("A start with appendonly no is refused. {}", why.summary);
+            let may_be_off =
+                |home: &Home| home.log.is_outdated || home.is_aof_kept || home.log.files.is_empty();
+            match directory.homes.iter().any(may_be_off) {
+                true => self.remarks.push(remark),
+                false => say!("{remark}"),
+            }
+        }
         directory.homes.iter_mut().try_for_each(|home| self.add_log(&mut home.log, to))?;
         let repair = plan(&directory, &repairing);
         if let Ok(repair) = &repair {
@@ -97,30 +131,32 @@ impl Findings {
             }
         }
         let logs = Vec::from_iter(directory.homes.iter().map(|home| &home.log));
-        let anchors = logs.iter().filter(|log| !log.is_outdated).flat_map(|log| &log.anchor);
-        let cores = anchors.max_by_key(|anchor| anchor.run).map_or(0, |anchor| usize::from(anchor.cores));
-        let saved = directory.last_save.iter().flatten().filter(|entry| !entry.slots.is_empty()).count();
-        if folders != [dir] && cores > logs.len() {
-            self.losses
-                .push(format!("The AOF is that of {cores} cores, but the directory of a core is missing."));
-        } else if folders != [dir] && logs.len() == 1 && saved > 1 {
-            self.losses.push(format!(
-                "The RDB files are those of {saved} cores, but the directory of a core is missing."
-            ));
-        }
+        self.losses.extend(missing_core(dir, &directory).filter(|_| folders != [dir]));
         self.add_cuts(&logs, repair.map(|repair| repair.cuts), to)
     }
 
     /// Adds the files that a start renames, and the losses that do not keep it from starting empty.
     fn add_steps(&mut self, directory: &Directory, plan: &recovery::Plan) -> Result<()> {
         for (core, step) in &plan.steps {
-            let folder = &directory.homes[*core].files.aof_folder;
+            let home = &directory.homes[*core];
+            let folder = &home.files.aof_folder;
             let is_log =
                 |name: &String| name.ends_with(".incr.aof") && !beginning(&folder.join(name)).is_empty();
             match step {
                 Step::CompleteSave(path) => _ = self.add_file(path, true)?,
+                // A crash can leave these.
+                Step::SetPartsAside(parts) if home.log.is_outdated || !home.log.files.is_empty() => {
+                    say!(
+                        "No manifest in {} names {}, which a start keeps aside.",
+                        folder.display(),
+                        parts.join(", ")
+                    )
+                }
                 Step::SetPartsAside(parts) if parts.iter().any(is_log) => {
-                    self.losses.push(format!("The manifest of the AOF in {} is missing.", folder.display()));
+                    self.losses.push(format!(
+                        "The manifest of the AOF in {} is missing or incomplete.",
+                        folder.display()
+                    ));
                 }
                 Step::EndGoingBack => {
                     say!("Not all cores have their new AOF. A start goes back to the files from before it.")

@@ -30,7 +30,7 @@ struct Findings {
     faults: Vec<String>,
     /// What is wrong beyond repair.
     losses: Vec<String>,
-    /// What is wrong with files that a start from the AOF does not need.
+    /// What is wrong with the snapshots beside an AOF that may be off. It does not prevent a repair.
     remarks: Vec<String>,
     /// This program holds the locks of the server.
     is_stopped: bool,
@@ -107,8 +107,9 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
 /// The folders of the cores in a data directory. That is the directory itself if there is one core.
 fn homes(folder: &Path) -> Vec<PathBuf> {
     let port = |path: &PathBuf| name_of(path).parse::<u16>().ok();
-    let is_home =
-        |path: &PathBuf| port(path).is_some() && entries(path).any(|it| !name_of(&it).ends_with(".lock"));
+    let is_data =
+        |path: PathBuf| ![".lock", ".tmp", "unfinished"].iter().any(|end| name_of(&path).ends_with(end));
+    let is_home = |path: &PathBuf| port(path).is_some() && entries(path).any(is_data);
     let mut homes = Vec::from_iter(entries(folder).filter(is_home));
     homes.sort_by_key(port);
     // After a change to one core, its former folder may remain.

@@ -15,17 +15,24 @@ use crate::storage::folders::rename;
 use crate::storage::folders::unread::{keep, set_aside, set_parts_aside};
 
 /// Makes the files in the `folders` of the cores with these `states` ready to be loaded. Returns the plan that it has followed.
+/// The cores after the first `staying` are about to be removed.
 ///
 /// # Errors
 /// A message that names the core and the file, and says what can be done. A refusal changes no file.
-pub fn recover_files(config: &Config, folders: &[PathBuf], states: &[Cluster]) -> Result<Plan, String> {
+pub fn recover_files(
+    config: &Config,
+    folders: &[PathBuf],
+    states: &[Cluster],
+    staying: usize,
+) -> Result<Plan, String> {
     if folders.len() > 1 && config.ringmaster.load_mismatched_files != MismatchedFiles::No {
         warning!(
             "load-mismatched-files is set. Remove it after this start, or files that are damaged later are loaded too."
         );
     }
     // Threads allocate what this one frees.
-    let directory = uncounted(|| Directory::read(config, folders, states, None))?;
+    let mut directory = uncounted(|| Directory::read(config, folders, states, None))?;
+    directory.homes[staying..].iter_mut().for_each(|home| home.is_leaving = true);
     let plan = recovery::plan(&directory, config).map_err(refuse)?;
     // Where no sibling depends on it, a torn end is left to the loader, which reports it as Redis does.
     if let Some(log) = directory.imported.as_ref().filter(|log| log.is_corrupt()) {
@@ -92,7 +99,7 @@ fn take_step(step: &Step, home: &Home, source: Source, first: &DataFiles) -> Res
             let mark = files.manifest.with_extension("outdated");
             fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)).map_err(failed)?;
         }
-        Step::SetAofAside => set_aside(aof, "the AOFs of the cores are not of one moment")?,
+        Step::SetAofAside => set_aside(aof, "the AOFs are outdated, and lack the data of a core")?,
         Step::EndGoingBack => {
             probe::mark(Mark::StartTakesBackFullSync);
             warning!(

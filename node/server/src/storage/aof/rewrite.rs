@@ -12,6 +12,7 @@ use ::aof::Format;
 use base::probe::{self, Mark};
 use commands::Error;
 use config::{Config, reason};
+use recovery::dumps::BASE_CORE;
 use runtime::executor;
 use runtime::log::{notice, warning};
 
@@ -292,7 +293,8 @@ fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     let on_flush = OnFlush::Truncate;
     match format {
         Format::Rdb => {
-            let aux = vec![("aof-base", b"1".to_vec())];
+            let mut aux = vec![("aof-base", b"1".to_vec())];
+            aux.extend(core.aof.links.is_some().then(|| (BASE_CORE, core.env.index().to_string().into())));
             begin_snapshot(core, SnapshotOptions { slots: None, aux, functions, on_flush })
         }
         Format::Commands => {

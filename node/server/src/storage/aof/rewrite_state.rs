@@ -265,6 +265,10 @@ impl Aof {
         let prefix = self.folder.prefix().to_owned();
         let mut manifest = self.manifest.clone();
         let base = manifest.begin_base(&prefix, format).to_owned();
+        // Slots may move after a rewrite with the AOF off. A single core shows that it has not lost its first manifest.
+        if self.state == if self.links.is_some() { State::Off } else { State::WaitingForBase } {
+            self.folder.mark_next_outdated();
+        }
         fs::rename(temporary, self.folder.path(&base))?;
         if self.state == State::WaitingForBase {
             manifest.retire_incremental(0);

@@ -128,7 +128,8 @@ fn remove_cores(config: &Config, first: usize, count: usize, held: usize) -> Res
         ));
     }
     // What a crash has left can be put right only while all folders are there.
-    recover_files(config, &Vec::from_iter((first..first + held).map(|port| folder(root, port))), &cores)?;
+    let homes = Vec::from_iter((first..first + held).map(|port| folder(root, port)));
+    recover_files(config, &homes, &cores, count)?;
     // The last first, so that an interrupted start leaves no gap.
     for i in (count..held).rev() {
         let aside = root.join(format!("{}{REMOVED}{}", first + i, clock::unix_ms()));

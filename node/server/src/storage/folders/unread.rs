@@ -40,15 +40,16 @@ fn is_of_idle_core(folder: &Path) -> bool {
     name.parse::<u16>().is_ok() && !folders::is_locked(&folder.join(OWN_FOLDER_CONFIG))
 }
 
-/// Moves the `parts` of an append-only file whose manifest is lost.
+/// Moves the `parts` of an append-only file that no manifest names.
 pub(in crate::storage) fn set_parts_aside(files: &DataFiles, parts: &[String]) -> Result<(), String> {
     let kept = kept_name(&files.aof_folder);
+    let fault = if files.manifest.exists() { "does not name it" } else { "is missing" };
     for part in parts.iter().map(|name| files.aof_folder.join(name)) {
         durable::create_folder(&kept)
             .and_then(|()| durable::rename(&part, &kept.join(part.file_name().unwrap_or_default())))
             .map_err(|e| cannot_keep(&part, &e))?;
         warning!(
-            "{} is not read, as {} is missing. It is kept in {}",
+            "{} is not read, as {} {fault}. It is kept in {}",
             part.display(),
             files.manifest.display(),
             kept.display()
