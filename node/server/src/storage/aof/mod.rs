@@ -180,6 +180,7 @@ impl Aof {
 
     /// Notes that the AOF stays off, because its first base file could not be begun.
     pub(super) fn abandon_base(&mut self) {
+        self.rewrites.unschedule();
         self.state = State::Off;
     }
 

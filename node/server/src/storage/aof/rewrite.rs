@@ -275,9 +275,7 @@ fn begin_rewrite_files(core: &mut Core) -> Result<(SnapshotId, PathBuf), Error> 
     if let Err(e) = core.aof.begin_next_file(&core.env, core.cluster.my_id()) {
         warning!("Can't start the AOF rewrite: {}", reason(&e));
         core.aof.note_failed_rewrite();
-        if core.aof.is_moving_to(&core.env.folder()) {
-            core.aof.rewrites.schedule();
-        }
+        core.aof.schedule_missing_base(&core.env.folder());
         return Err(NOT_BEGUN);
     }
     let format = base_format(core.env.config());
