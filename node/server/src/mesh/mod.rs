@@ -59,7 +59,7 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
 const NOTICES_MAX: usize = 1 << 20;
 
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
-const NEW_BUFFER: usize = 1024;
+const NEW_BUFFER: usize = 4096;
 
 /// What the mesh must know about the messages that it carries. They are defined above all subjects that send them.
 pub trait Payload {
@@ -472,7 +472,7 @@ impl<M: Payload> Mesh<M> {
 
     /// Keeps an empty frame buffer for reuse.
     pub fn recycle(&mut self, mut buffer: Vec<u8>) {
-        const KEEP: usize = 16;
+        const KEEP: usize = 6;
         const KEEP_BYTES: usize = 256 * 1024;
         if self.spare.len() < KEEP && buffer.capacity() <= KEEP_BYTES {
             buffer.clear();
@@ -482,7 +482,7 @@ impl<M: Payload> Mesh<M> {
 
     /// Frees the unused buffers that a burst has enlarged.
     pub fn free_large_buffers(&mut self) {
-        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 16 * NEW_BUFFER;
+        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
         self.spare.retain(|buffer| !is_large(buffer));
         let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);
         in_use.filter(|buffer| is_large(buffer)).for_each(|buffer| *buffer = Vec::new());
