@@ -305,7 +305,8 @@ fn a_crash_after_a_full_sync_leaves_the_old_files_of_all_cores_or_the_new_ones()
     let keys = String::from_iter((0..200).map(|number| format!(" {{a}}{number} new")));
     expect(&mut master.client(), &format!("MSET b new{keys}"), "+OK");
     follow(replica.ingress, master.ingress);
-    wait_until("one core has its new AOF", || replica.core(0).info("aof_rewrite_in_progress") == "0");
+    wait_until("one core has its new AOF", || replica.core(0).info("aof_current_rewrite_time_sec") == "-1");
+    assert_eq!(replica.core(0).info("aof_rewrite_in_progress"), "1", "its sibling has not");
     expect(&mut master.client(), "SET b newer;WAIT 1 0;WAITAOF 0 1 50", "*[:0, :0]");
     replica.crash_and_restart(&[]);
     expect(&mut replica.client(), "MGET a b {a}0", "*[old, old, ");
