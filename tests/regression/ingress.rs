@@ -321,7 +321,8 @@ fn quit_lets_siblings_answer_first() {
 fn a_directive_is_set_when_it_is_said_so() {
     let (_server, port) = process();
     let mut clients = clients(port);
-    for i in 1..200 {
+    // A short timeout would close the clients on a busy machine.
+    for i in 1025..1224 {
         let (one, other) = (i % 16, (i + 1 + i / 16) % 16);
         assert_eq!(clients[one].line(&format!("CONFIG SET slowlog-max-len {i}")), Value::ok());
         assert_eq!(clients[other].line(&format!("CONFIG SET timeout {i}")), Value::ok());
