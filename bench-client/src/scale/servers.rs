@@ -66,6 +66,7 @@ impl Servers {
         let more = format!("--bootstrap yes --ingress-port {ingress} {tls}");
         servers.start(program, &step.server_cpus.0, step.connections, &more)?;
         servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
+        servers.wait_for(&["PING"], "PONG")?;
         servers.add_replicas(program, options, step)?;
         Ok(servers)
     }
@@ -100,6 +101,7 @@ impl Servers {
             }
         }
         servers.wait_for(CLUSTER_INFO, "cluster_state:ok")?;
+        servers.wait_for(&["PING"], "PONG")?;
         Ok(servers)
     }
 
