@@ -296,3 +296,11 @@ fn unfinished_aofs() {
         assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "old");
     }
 }
+
+#[test]
+fn base_files_that_name_their_cores() {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/bases", &["--appendonly", "yes"]);
+    for (core, line) in [(0, "GET b"), (1, "GET a")] {
+        assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "base");
+    }
+}
