@@ -92,7 +92,8 @@ fn a_long_search_lets_others_run_and_waits_for_its_index() {
         other.line("FT.INFO i").to_string().contains("+indexing, :1")
     });
     assert_eq!([(); 3].map(|()| next(&mut client)), ["+OK", "*[:1, *[sum, 1799970000]]", "+PONG"]);
-    let costly = format!("FT.AGGREGATE i * TIMEOUT 1000 GROUPBY 1 @n APPLY {}1 AS x", "@n+".repeat(20_000));
+    // Each row stays within its budget, so that only the timeout can end the search.
+    let costly = format!("FT.AGGREGATE i * TIMEOUT 1000 GROUPBY 1 @n APPLY {}1 AS x", "@n+".repeat(4_000));
     expect(&mut client, &costly, "-Timeout limit was reached");
     let with_indexes: u64 = client.info("used_memory").parse().unwrap();
     expect(&mut client, "FT.DROPINDEX i", "+OK");
