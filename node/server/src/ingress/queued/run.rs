@@ -59,11 +59,6 @@ fn admits(core: &Core) -> Admits {
 }
 
 impl Core {
-    /// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
-    pub fn run_pieces(&mut self, count: u64) {
-        run_pieces(self, count);
-    }
-
     /// Makes the gate show what this core can promise now. Returns whether that is a change.
     #[inline]
     pub fn update_gate(&mut self) -> bool {
@@ -98,7 +93,7 @@ impl Core {
     #[inline]
     pub fn run_queued_pieces(&mut self) {
         if self.mesh.gates().has_pieces() {
-            self.run_pieces(self.mesh.gates().queued());
+            run_pieces(self, self.mesh.gates().queued());
         }
     }
 
@@ -111,7 +106,7 @@ impl Core {
     }
 }
 
-/// Runs those of the first `count` pieces of this core that have not run.
+/// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
 pub fn run_pieces(core: &mut Core, count: u64) {
     if !core.mesh.gates().has_pieces_up_to(count) {
         return;
