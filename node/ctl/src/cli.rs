@@ -17,6 +17,9 @@ pub struct Cli {
     pub command: Command,
     #[command(flatten)]
     pub server: Server,
+    /// Print the result as one JSON object, and all other text to standard error.
+    #[arg(long, global = true, help_heading = "Options")]
+    pub json: bool,
     /// Print help.
     #[arg(long, action = ArgAction::Help, global = true)]
     help: Option<bool>,
@@ -31,6 +34,9 @@ pub struct Server {
     /// Its port, or its ingress port.
     #[arg(short, long, default_value_t = 6379, global = true)]
     pub port: u16,
+    /// redis://[[USER:]PASSWORD@]HOST[:PORT], or rediss:// for TLS.
+    #[arg(short, long, global = true)]
+    pub uri: Option<String>,
     /// Password.
     #[arg(short = 'a', long, env = "REDISCLI_AUTH", hide_env_values = true, global = true)]
     pub pass: Option<String>,
@@ -41,19 +47,19 @@ pub struct Server {
     #[arg(long, global = true)]
     pub tls: bool,
     /// File with the trusted certificate authorities.
-    #[arg(long, requires = "tls", global = true)]
+    #[arg(long, global = true)]
     pub cacert: Option<PathBuf>,
     /// Client certificate.
-    #[arg(long, requires = "tls", global = true)]
+    #[arg(long, global = true)]
     pub cert: Option<PathBuf>,
     /// Its private key, unless that is in the same file.
     #[arg(long, requires = "cert", global = true)]
     pub key: Option<PathBuf>,
     /// The name that the certificates of all nodes have [default: the hostname or address of each].
-    #[arg(long, requires = "tls", global = true)]
+    #[arg(long, global = true)]
     pub sni: Option<String>,
     /// Accept any certificate.
-    #[arg(long, requires = "tls", global = true)]
+    #[arg(long, global = true)]
     pub insecure: bool,
     /// Give up after this many seconds without progress.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..), global = true)]
@@ -63,11 +69,7 @@ pub struct Server {
 #[derive(Subcommand)]
 pub enum Command {
     /// Show what is wrong, and the machines. Exits with 0 (fine), 1 (warning), 2 (critical) or 3 (unknown).
-    Status {
-        /// Print JSON, with all nodes.
-        #[arg(long)]
-        json: bool,
-    },
+    Status,
     /// Add machines whose servers run and are empty, and give them their share.
     Add {
         #[arg(required = true, value_name = "MACHINE")]

@@ -1,7 +1,10 @@
 //! What the operator sees and is asked.
 
-use std::io::{IsTerminal, Write, stdin, stdout};
+use std::io::{IsTerminal, Write, stderr, stdin, stdout};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
 
 use crate::Result;
 use crate::cli::Consent;
@@ -19,8 +22,45 @@ pub fn printable(line: &str) -> String {
     line.replace(|c: char| c.is_control() && c != '\n', "?")
 }
 
+/// With `--json`, the object that is printed at the end.
+static RESULT: Mutex<Option<Value>> = Mutex::new(None);
+
+fn result() -> MutexGuard<'static, Option<Value>> {
+    RESULT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Keeps the standard output for one JSON object.
+pub fn begin_json() {
+    *result() = Some(json!({ "messages": [] }));
+}
+
+pub fn is_json() -> bool {
+    result().is_some()
+}
+
+/// Sets a field of the result for `--json`.
+pub fn report(name: &str, value: impl Into<Value>) {
+    if let Some(result) = &mut *result() {
+        result[name] = value.into();
+    }
+}
+
+pub fn end_json() {
+    if let Some(result) = result().take() {
+        let _ = writeln!(stdout(), "{result:#}");
+    }
+}
+
+fn write(text: &str) {
+    let output: &mut dyn Write = if is_json() { &mut stderr() } else { &mut stdout() };
+    let _ = output.write_all(printable(text).as_bytes()).and_then(|()| output.flush());
+}
+
 pub fn write_line(line: &str) {
-    let _ = writeln!(stdout(), "{}", printable(line));
+    write(&format!("{line}\n"));
+    if let Some(messages) = result().as_mut().and_then(|result| result["messages"].as_array_mut()) {
+        messages.push(line.trim().into());
+    }
 }
 
 /// Whether to carry out the plan that was just shown.
@@ -31,7 +71,7 @@ pub fn agrees(consent: Consent) -> Result<bool> {
     if consent.dry_run || consent.yes {
         return Ok(!consent.dry_run);
     }
-    let _ = write!(stdout(), "Type 'yes' to go on: ").and_then(|()| stdout().flush());
+    write("Type 'yes' to go on: ");
     let mut answer = String::new();
     match stdin().read_line(&mut answer) {
         Ok(_) if answer.trim().eq_ignore_ascii_case("yes") => Ok(true),
@@ -50,7 +90,7 @@ impl Progress {
 
     pub fn show(&mut self, state: impl FnOnce() -> String) {
         if self.0.elapsed() >= PROGRESS_INTERVAL {
-            say!("    {}", state());
+            write(&format!("    {}\n", state()));
             self.0 = Instant::now();
         }
     }

@@ -23,6 +23,7 @@ mod save;
 mod snapshot;
 mod status;
 mod survey;
+mod uri;
 
 use std::process::ExitCode;
 
@@ -39,16 +40,32 @@ type Result<T> = std::result::Result<T, String>;
 const UNKNOWN: u8 = 3;
 
 fn main() -> ExitCode {
-    let cli = Cli::try_parse().unwrap_or_else(|e| {
+    let with_uri = |mut cli: Cli| match cli.server.apply_uri() {
+        Ok(()) => Ok(cli),
+        Err(why) => Err(Cli::command().error(clap::error::ErrorKind::InvalidValue, why)),
+    };
+    let cli = Cli::try_parse().and_then(with_uri).unwrap_or_else(|e| {
         let _ = e.print();
         std::process::exit(if e.use_stderr() { UNKNOWN.into() } else { 0 })
     });
-    private::hide_arguments(&client::find_passwords(&Cli::command(), &private::arguments()));
-    let failure = if matches!(cli.command, Command::Status { .. }) { UNKNOWN } else { 1 };
-    ExitCode::from(run(cli).unwrap_or_else(|why| {
+    let arguments = private::arguments();
+    let passwords = client::find_passwords(&Cli::command(), &arguments).into_iter().zip(&arguments);
+    private::hide_arguments(&Vec::from_iter(passwords.map(|(at, word)| at.or(uri::find_login(word)))));
+    if cli.json {
+        console::begin_json();
+    }
+    let is_status = matches!(cli.command, Command::Status);
+    let code = run(cli).unwrap_or_else(|why| {
         eprintln!("ringmaster-ctl: {}", console::printable(&why));
-        failure
-    }))
+        console::report("error", why);
+        if is_status {
+            console::report("state", "unknown");
+        }
+        if is_status { UNKNOWN } else { 1 }
+    });
+    console::report("ok", code == 0);
+    console::end_json();
+    ExitCode::from(code)
 }
 
 fn run(Cli { server, command, .. }: Cli) -> Result<u8> {
@@ -56,7 +73,7 @@ fn run(Cli { server, command, .. }: Cli) -> Result<u8> {
     let change =
         |added: &[String], removed: &[String], options| Change { added, removed, options }.run(&mut open()?);
     match &command {
-        Command::Status { json } => return status::show(&open()?.survey()?, *json),
+        Command::Status => return status::show(&open()?.survey()?),
         Command::Check { path } => return files::check(path),
         Command::Add { machines, options } => change(machines, &[], options),
         Command::Remove { machines, options } => change(&[], machines, options),

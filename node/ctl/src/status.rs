@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::console::{counted, some_of, table};
+use crate::console::{counted, is_json, report, some_of, table};
 use crate::survey::{Group, Node, Survey};
 
 /// The names of the exit statuses.
@@ -71,7 +71,7 @@ fn problems_of(node: &Node) -> Vec<Problem> {
 }
 
 /// Prints the status, and returns the exit status.
-pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
+pub fn show(survey: &Survey) -> Result<u8> {
     let machines = survey.machines();
     let mut problems: BTreeMap<Problem, BTreeSet<usize>> = BTreeMap::new();
     for (index, node) in survey.nodes.iter().enumerate() {
@@ -85,7 +85,7 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
         let names: Vec<String> = concerned.map(|machine| machine.name.clone()).collect();
         (!names.is_empty()).then_some((check, text, names))
     });
-    if as_json {
+    if is_json() {
         let problems = problems.iter().rev().map(|(Problem { severity, check, text }, nodes)| {
             let nodes: Vec<String> = nodes.iter().map(|node| survey.nodes[*node].name()).collect();
             json!({ "severity": STATES[*severity], "check": check, "text": text, "nodes": nodes })
@@ -94,10 +94,10 @@ pub fn show(survey: &Survey, as_json: bool) -> Result<u8> {
         let notes = Vec::from_iter(
             notes.map(|(check, text, names)| json!({ "check": check, "text": text, "machines": names })),
         );
-        say!(
-            "{:#}",
-            json!({ "state": STATES[worst], "problems": problems.collect::<Vec<_>>(), "notes": notes, "machines": machines })
-        );
+        report("state", STATES[worst]);
+        report("problems", Vec::from_iter(problems));
+        report("notes", notes);
+        report("machines", machines);
         return Ok(worst as u8);
     }
     let size = [counted(machines.len(), "machine"), counted(survey.owners().count(), "shard")].join(", ");

@@ -123,6 +123,9 @@ fn restart_one(session: &mut Session, cast: &Cast, process: &Group, options: &Re
 fn run_command(command: &str, host: &str, address: &Address) -> Result<()> {
     let mut shell = Command::new("sh");
     shell.args(["-c", command]).env("RINGMASTER_HOST", host).env("RINGMASTER_PORT", address.port.to_string());
+    if console::is_json() {
+        shell.stdout(std::io::stderr());
+    }
     match shell.stdin(Stdio::null()).status() {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(format!("The command has failed for {address} ({status}).")),

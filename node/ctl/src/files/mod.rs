@@ -45,11 +45,13 @@ pub fn check(path: &Path) -> Result<u8> {
     if Backup::is_in(path) {
         let backup = Backup::open(path)?;
         backup.check_complete()?;
+        console::report("keys", backup.summary.keys);
         say!("OK: the backup is complete, with {}.", counted(backup.summary.keys, "key"));
         return Ok(0);
     }
     let mut findings = examine(path, None, false)?;
     findings.losses.append(&mut findings.remarks);
+    findings.report();
     findings.faults.iter().chain(&findings.losses).for_each(|fault| say!("DAMAGED: {fault}"));
     match (&findings.faults[..], &findings.losses[..]) {
         ([], []) => say!("OK: {} without damage.", counted(findings.files, "file")),
@@ -69,7 +71,9 @@ pub fn repair(path: &Path, to: Option<u64>, consent: Consent) -> Result<()> {
         );
     }
     let _locks = lock(path)?;
-    let Findings { faults, losses, changes, copies, .. } = examine(path, to, true)?;
+    let findings = examine(path, to, true)?;
+    findings.report();
+    let Findings { faults, losses, changes, copies, .. } = findings;
     if !losses.is_empty() {
         return Err(format!("{}\nNothing was changed.", losses.join("\n")));
     }
@@ -207,6 +211,13 @@ fn examine(path: &Path, to: Option<u64>, is_stopped: bool) -> Result<Findings> {
 }
 
 impl Findings {
+    fn report(&self) {
+        console::report("files", self.files);
+        console::report("repairable", &self.faults[..]);
+        console::report("beyond_repair", &self.losses[..]);
+        console::report("plan", Vec::from_iter(self.changes.iter().filter_map(Change::describe)));
+    }
+
     /// Reads a cluster configuration file, with the changes that a crash has left beside it.
     fn add_state(&mut self, path: &Path) -> Result<Cluster> {
         self.files += 1;
