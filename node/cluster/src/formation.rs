@@ -109,11 +109,11 @@ impl Cluster {
         self.take_role(&shards)
     }
 
-    /// FNV-1a, which is the same in every build.
+    /// FNV-1a, which is the same in every build. It covers the zones, or all could agree before they have heard of any.
     fn digest_of(&self, shards: &[Vec<NodeIndex>]) -> u64 {
-        let bytes = shards
-            .iter()
-            .flat_map(|shard| shard.iter().flat_map(|n| self.nodes[*n].id.as_bytes()).chain(b";"));
+        let describe =
+            |node: &NodeIndex| self.nodes[*node].id.as_bytes().iter().chain(self.zone_of(*node).as_bytes());
+        let bytes = shards.iter().flat_map(|shard| shard.iter().flat_map(describe).chain(b";"));
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
         })

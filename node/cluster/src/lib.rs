@@ -99,7 +99,7 @@ pub use move_notes::MoveNote;
 pub use node::{Address, Flags, Node, NodeIndex};
 pub use nodes::MAX_NODES;
 pub use nodes_conf::ConfError;
-pub use placement::plan as plan_shards;
+pub use placement::{Place, plan as plan_shards, spread_votes};
 pub use publish::ProcessId;
 pub use queries::{ClientTransport, LinkView};
 pub use random::Random;

@@ -128,6 +128,11 @@ pub fn show(survey: &Survey) -> Result<u8> {
     rows.extend(
         machines.iter().chain((machines.len() > 1).then_some(&all)).map(|machine| row(survey, machine)),
     );
+    let zones = machines.iter().map(|machine| survey.zone_of(machine));
+    if zones.clone().any(|zone| !zone.is_empty()) {
+        let cells = ["ZONE"].into_iter().chain(zones).chain([""]);
+        rows.iter_mut().zip(cells).for_each(|(row, cell): (&mut Vec<String>, _)| row.push(cell.to_owned()));
+    }
     say!("\n{}", table(&rows));
     Ok(worst as u8)
 }
@@ -170,6 +175,7 @@ fn describe(survey: &Survey, machine: &Group) -> Value {
     };
     let mut object =
         json!({ "name": machine.name, "nodes": machine.nodes.iter().map(node).collect::<Vec<_>>() });
+    object["zone"] = Some(survey.zone_of(machine)).filter(|zone| !zone.is_empty()).into();
     for (name, _, share) in TOTALS {
         object[name] = answering(survey, machine).map(share).sum::<u64>().into();
     }

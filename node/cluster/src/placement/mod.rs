@@ -4,8 +4,12 @@
 //! [`plan`] for a new cluster. Failovers move votes; `cluster-role-balance` names the replicas that should take over to
 //! spread them again, or lets them do it. Every node computes the same from the same table, so none has to lead.
 
+mod votes;
+
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use votes::spread_votes;
 
 use crate::node::{Node, NodeIndex};
 use crate::publish::ProcessId;
@@ -27,41 +31,98 @@ pub(crate) struct RoleBalance {
     advised: bool,
 }
 
-/// Divides the nodes of `machines` into shards, each with its master first and at least `replicas` replicas on other
-/// machines. `None` if there are too few machines.
-pub fn plan<T: Copy>(machines: &[Vec<T>], replicas: usize) -> Option<Vec<Vec<T>>> {
-    let most = machines.iter().map(Vec::len).sum::<usize>() / (1 + replicas);
-    let mut plans = (1..=most).rev().filter_map(|count| plan_shards(machines, replicas, count));
-    let (largest, is_safe) = plans.next()?;
-    if is_safe || replicas == 0 || machines.len() < 3 {
-        return Some(largest);
-    }
-    // Fewer masters can be safer: of four on three machines, one machine holds half.
-    Some(plans.find(|(_, is_safe)| *is_safe).map_or(largest, |(shards, _)| shards))
+/// With fewer machines or zones, one of them has half of the votes in any layout.
+const FEWEST_TO_LOSE_ONE: usize = 3;
+
+/// Where a node runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The number of its machine.
+    pub machine: usize,
+    /// The number of the first machine in its zone.
+    pub zone: usize,
 }
 
-/// A plan with `count` shards, and whether every machine has less than half of its votes.
-fn plan_shards<T: Copy>(machines: &[Vec<T>], replicas: usize, count: usize) -> Option<(Vec<Vec<T>>, bool)> {
-    let mut free: Vec<_> = machines.iter().map(|nodes| nodes.iter().copied()).collect();
+impl Place {
+    /// The places of machines with these values of `availability-zone`. A machine without one is a zone of its own. So is
+    /// every machine unless two zones are named, because one name alone does not tell what is outside of it.
+    pub fn of_machines(zones: &[&str]) -> Vec<Place> {
+        let has_zones = distinct(zones.iter().filter(|name| !name.is_empty())) > 1;
+        let first = |name: &str| zones.iter().position(|it| has_zones && !name.is_empty() && *it == name);
+        (0..zones.len())
+            .map(|machine| Place { machine, zone: first(zones[machine]).unwrap_or(machine) })
+            .collect()
+    }
+}
+
+fn distinct<T: Ord>(values: impl Iterator<Item = T>) -> usize {
+    values.collect::<BTreeSet<T>>().len()
+}
+
+/// Whether one of these machines or zones, which are given for each voter, has half of the votes.
+fn has_half(voters: impl Iterator<Item = usize>) -> bool {
+    let mut voters: Vec<usize> = voters.collect();
+    voters.sort_unstable();
+    voters.chunk_by(usize::eq).any(|held| held.len() * 2 >= voters.len())
+}
+
+/// Divides the nodes of `machines` into shards, each with its master first and at least `replicas` replicas on other
+/// machines. As far as there are zones, each of these copies is in another. `None` if there are too few machines.
+pub fn plan<T: Copy>(machines: &[(Place, Vec<T>)], replicas: usize) -> Option<Vec<Vec<T>>> {
+    let most = machines.iter().map(|(_, nodes)| nodes.len()).sum::<usize>() / (1 + replicas);
+    let zones = distinct(machines.iter().map(|(place, _)| place.zone));
+    let mut plans = (1..=most).rev().filter_map(|count| plan_shards(machines, zones, replicas, count));
+    let unit = |place: Place| if zones < FEWEST_TO_LOSE_ONE { place.machine } else { place.zone };
+    let is_safe = |shards: &Vec<Vec<(Place, T)>>| !has_half(shards.iter().map(|shard| unit(shard[0].0)));
+    let mut shards = plans.next()?;
+    if !is_safe(&shards) && replicas > 0 && machines.len() >= FEWEST_TO_LOSE_ONE {
+        // Fewer masters can be safer: of four on three machines, one machine holds half.
+        shards = plans.find(is_safe).unwrap_or(shards);
+    }
+    Some(shards.into_iter().map(|shard| shard.into_iter().map(|(_, node)| node).collect()).collect())
+}
+
+/// A plan with `count` shards, for machines in this number of `zones`.
+fn plan_shards<T: Copy>(
+    machines: &[(Place, Vec<T>)],
+    zones: usize,
+    replicas: usize,
+    count: usize,
+) -> Option<Vec<Vec<(Place, T)>>> {
+    let zone = |machine: usize| machines[machine].0.zone;
+    let mut free: Vec<_> =
+        machines.iter().map(|(place, nodes)| nodes.iter().map(|it| (*place, *it))).collect();
+    let mut free_in_zone = vec![0; (0..machines.len()).map(zone).max()? + 1];
+    machines.iter().for_each(|(place, nodes)| free_in_zone[place.zone] += nodes.len());
     let mut votes = vec![0; machines.len()];
-    let mut shards: Vec<Vec<(usize, T)>> = Vec::new();
+    let mut shards: Vec<Vec<(Place, T)>> = Vec::new();
     for _ in 0..count {
-        let mut order: Vec<usize> = (0..machines.len()).collect();
-        order.sort_by_key(|m| Reverse(free[*m].len()));
-        let chosen = order.get_mut(..=replicas)?;
+        let mut chosen: Vec<usize> = Vec::new();
+        for _ in 0..=replicas {
+            let is_covered = |m: usize| chosen.iter().any(|other| zone(*other) == zone(m));
+            let fits = |m: &usize| !chosen.contains(m) && (chosen.len() >= zones || !is_covered(*m));
+            let open = (0..machines.len()).filter(|m| free[*m].len() > 0).filter(fits);
+            let next = open.min_by_key(|m| Reverse((free_in_zone[zone(*m)], free[*m].len())))?;
+            free_in_zone[zone(next)] -= 1;
+            chosen.push(next);
+        }
         chosen.sort_by_key(|m| (votes[*m], free[*m].len()));
         votes[chosen[0]] += 1;
-        shards.push(chosen.iter().map(|m| Some((*m, free[*m].next()?))).collect::<Option<_>>()?);
+        shards.push(chosen.iter().filter_map(|m| free[*m].next()).collect());
     }
-    for (machine, nodes) in free.into_iter().enumerate() {
-        for node in nodes {
-            let is_there = |shard: &[(usize, T)]| shard.iter().any(|(m, _)| *m == machine);
-            let shard = shards.iter_mut().min_by_key(|s| (s[0].0 == machine, is_there(s), s.len()))?;
-            shard.push((machine, node));
-        }
+    let masters = spread_votes(&shards, |(place, _)| place);
+    for (shard, (master, _)) in shards.iter_mut().zip(masters) {
+        shard.sort_by_key(|(place, _)| *place != master);
     }
-    let shards = shards.into_iter().map(|shard| shard.into_iter().map(|(_, node)| node).collect());
-    Some((shards.collect(), votes.iter().all(|held| held * 2 < count)))
+    for (place, node) in free.into_iter().flatten() {
+        let shard = shards.iter_mut().min_by_key(|shard| {
+            let in_zone = || shard.iter().filter(|(other, _)| other.zone == place.zone);
+            let is_there = in_zone().any(|(other, _)| *other == place);
+            (shard[0].0 == place, is_there, in_zone().any(|(other, _)| *other != place), shard.len())
+        })?;
+        shard.push((place, node));
+    }
+    Some(shards)
 }
 
 impl Cluster {
@@ -84,14 +145,21 @@ impl Cluster {
     }
 
     /// The reachable nodes by IP address; by process if all have the same.
-    pub(crate) fn machines(&self) -> Vec<Vec<NodeIndex>> {
+    pub(crate) fn machines(&self) -> Vec<(Place, Vec<NodeIndex>)> {
         let machines = self.grouped(|node| &node.address.ip);
-        if machines.len() > 1 { machines } else { self.processes() }
+        let machines = if machines.len() > 1 { machines } else { self.processes() };
+        let zone = |nodes: &Vec<NodeIndex>| nodes.iter().map(|node| self.zone_of(*node)).max().unwrap_or("");
+        Place::of_machines(&Vec::from_iter(machines.iter().map(zone))).into_iter().zip(machines).collect()
+    }
+
+    /// The availability zone of `node`; empty for none.
+    pub(crate) fn zone_of(&self, node: NodeIndex) -> &str {
+        &self.nodes[if self.nodes[node].sibling { self.me } else { node }].zone
     }
 
     /// Whether this replica is among those whose takeover would spread the votes more evenly.
     fn should_take_over(&self) -> bool {
-        let machines = self.machines();
+        let machines = Vec::from_iter(self.machines().into_iter().map(|(_, nodes)| nodes));
         let voters = |nodes: &Vec<NodeIndex>| nodes.iter().filter(|n| self.nodes[**n].is_voter()).count();
         let mut votes: Vec<usize> = machines.iter().map(voters).collect();
         let places =
@@ -159,7 +227,11 @@ mod tests {
 
     /// The plan for machines with these numbers of cores. Each node is the number of its machine.
     fn planned(cores: &[usize], replicas: usize) -> Option<Vec<Vec<usize>>> {
-        plan(&cores.iter().enumerate().map(|(m, count)| vec![m; *count]).collect::<Vec<_>>(), replicas)
+        let places = Place::of_machines(&vec![""; cores.len()]).into_iter();
+        plan(
+            &Vec::from_iter(places.map(|place| (place, vec![place.machine; cores[place.machine]]))),
+            replicas,
+        )
     }
 
     /// Checks that any machine may be lost, and returns the number of shards.
@@ -185,6 +257,21 @@ mod tests {
                 assert_eq!(check(&vec![cores; machines], replicas), expected, "{machines} of {cores}");
             }
         }
+    }
+
+    #[test]
+    fn any_of_three_zones_may_be_lost() {
+        for zones in ["a a b b c c", "a b c a", "a a a a b c", "a b c a b c a b c a", "a a b b ", "a b c d d"]
+        {
+            let places = Place::of_machines(&Vec::from_iter(zones.split(' ')));
+            for (cores, replicas) in [(2, 1), (3, 1), (3, 2), (4, 1), (8, 2), (32, 1)] {
+                let machines = Vec::from_iter(places.iter().map(|place| (*place, vec![place.zone; cores])));
+                let shards = plan(&machines, replicas).expect("there are enough machines");
+                assert!(shards.iter().all(|shard| distinct(shard.iter()) > replicas), "{zones}: {shards:?}");
+                assert!(!has_half(shards.iter().map(|shard| shard[0])), "{zones}: {shards:?}");
+            }
+        }
+        assert_eq!(Place::of_machines(&["a", "a", ""]), Place::of_machines(&[""; 3]));
     }
 
     #[test]

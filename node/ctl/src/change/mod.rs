@@ -44,6 +44,7 @@ pub struct Change<'a> {
 /// The nodes that answer, as a plan needs them.
 fn cast_of(survey: &Survey, leaving: &[String]) -> (Cast, Vec<Member>) {
     let machines = survey.machines();
+    let places = survey.places(&machines);
     let nodes: Vec<(usize, &Node)> =
         survey.nodes.iter().enumerate().filter(|(_, node)| node.answers()).collect();
     let member = |(index, node): &(usize, &Node)| {
@@ -51,11 +52,10 @@ fn cast_of(survey: &Survey, leaving: &[String]) -> (Cast, Vec<Member>) {
             Some(&other.line.id) == node.line.master.as_ref() && other.line.master.is_none()
         };
         let master = nodes.iter().position(is_master);
+        let machine = machines.iter().position(|it| it.nodes.contains(index)).expect("each node is on one");
         Member {
-            machine: machines
-                .iter()
-                .position(|machine| machine.nodes.contains(index))
-                .expect("each node is on one"),
+            machine,
+            zone: places[machine].zone,
             master,
             is_stranded: master.is_none() && node.line.master.is_some(),
             slots: node.line.slots.clone(),

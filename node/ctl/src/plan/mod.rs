@@ -4,20 +4,17 @@
 //! possible stays where it is, so an even cluster needs no step, and any state in between leads to an even one.
 //!
 //! - `shards`: which shard each node belongs to.
-//! - `votes`: which node of each shard is its master.
 //! - `slots`: which slots move.
-//! - This file: the order of the steps, in which no shard has copies on fewer machines than it should.
+//! - This file: the order of the steps, in which no shard has copies on fewer machines or zones than it should.
 
 mod shards;
 mod slots;
 #[cfg(test)]
 mod tests;
-mod votes;
 
 use std::collections::BTreeSet;
 
-use cluster::SlotSet;
-pub use votes::spread_votes;
+use cluster::{Place, SlotSet};
 
 use crate::Result;
 use shards::Shard;
@@ -26,12 +23,25 @@ use shards::Shard;
 #[derive(Debug, Clone, Default)]
 pub struct Member {
     pub machine: usize,
+    /// See [`Place::zone`].
+    pub zone: usize,
     /// `None` for a master.
     pub master: Option<usize>,
     /// It is a replica of a node that is lost, or of another replica. Its `master` is `None` then.
     pub is_stranded: bool,
     pub slots: SlotSet,
     pub leaves: bool,
+}
+
+impl Member {
+    fn place(&self) -> Place {
+        Place { machine: self.machine, zone: self.zone }
+    }
+}
+
+/// The master for each of the `shards`. It is the first node unless another one spreads the votes better.
+pub fn spread_votes(members: &[Member], shards: &[Vec<usize>]) -> Vec<usize> {
+    cluster::spread_votes(shards, |node| members[node].place())
 }
 
 /// A change of one node. Where it names a shard, it does so by any of its nodes.
@@ -131,14 +141,16 @@ impl Order<'_> {
         self.copy_of.iter_mut().for_each(|owner| *owner = owner.filter(|owner| !drained.contains(owner)));
     }
 
-    /// Whether the shard of `node` has its copies on enough machines without it.
+    /// Whether the shard of `node` has its copies on enough machines and in enough zones without it.
     fn can_spare(&self, node: usize) -> bool {
         let Some(owner) = self.copy_of[node] else { return true };
         let others =
             (0..self.members.len()).filter(|other| *other != node && self.copy_of[*other] == Some(owner));
-        let machines: BTreeSet<usize> = others.map(|other| self.members[other].machine).collect();
-        !self.draining.contains(&owner)
-            && (machines.len() > self.replicas || machines.contains(&self.members[node].machine))
+        let has_enough = |unit: fn(&Member) -> usize| {
+            let left: BTreeSet<usize> = others.clone().map(|other| unit(&self.members[other])).collect();
+            left.len() > self.replicas || left.contains(&unit(&self.members[node]))
+        };
+        !self.draining.contains(&owner) && has_enough(|it| it.machine) && has_enough(|it| it.zone)
     }
 
     /// Takes the steps that can run now. With `must`, that is one step, even if its shard cannot spare the node.

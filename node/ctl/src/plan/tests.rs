@@ -14,6 +14,7 @@ impl Model {
     fn formed(cores: &[usize], replicas: usize) -> Option<Model> {
         let mut model = Model { members: Vec::new(), replicas };
         let machines: Vec<Vec<usize>> = cores.iter().map(|count| model.add_machine(*count)).collect();
+        let machines = Vec::from_iter(machines.into_iter().map(|it| (model.members[it[0]].place(), it)));
         let shards = cluster::plan_shards(&machines, replicas)?;
         for (shard, (first, last)) in shards.iter().zip(cluster::share_slots(shards.len())) {
             model.members[shard[0]].slots.extend(first, last);
@@ -24,7 +25,7 @@ impl Model {
 
     fn add_machine(&mut self, cores: usize) -> Vec<usize> {
         let (first, machine) = (self.members.len(), self.members.last().map_or(0, |last| last.machine + 1));
-        self.members.resize(first + cores, Member { machine, ..Member::default() });
+        self.members.resize(first + cores, Member { machine, zone: machine, ..Member::default() });
         (first..first + cores).collect()
     }
 
@@ -129,22 +130,15 @@ impl Model {
 }
 
 #[test]
-fn a_new_cluster_with_even_votes_needs_no_step() {
+fn a_new_cluster_needs_no_step() {
     for (machines, cores, replicas) in
         (1..=7).flat_map(|m| (1..=8).flat_map(move |c| (0..3).map(move |r| (m, c, r))))
     {
         // Spare cores are placed by a simpler rule there.
         let has_no_spares = |model: &Model| model.owners().len() * (replicas + 1) == machines * cores;
         if let Some(mut model) = Model::formed(&vec![cores; machines], replicas).filter(has_no_spares) {
-            // 7 machines with 2 replicas may form with one vote in the wrong place, which takes one failover.
-            let votes = model.votes();
-            let is_uneven = votes.iter().any(|most| votes.iter().any(|fewest| *most > fewest + 1));
             let steps = model.run(usize::MAX);
-            assert_eq!(
-                steps,
-                usize::from(is_uneven),
-                "{machines} machines of {cores} cores, {replicas} replicas"
-            );
+            assert_eq!(steps, 0, "{machines} machines of {cores} cores, {replicas} replicas");
         }
     }
 }
@@ -192,5 +186,30 @@ fn any_change_ends_even_and_keeps_all_copies_however_often_it_is_interrupted() {
         model.check_even();
         let votes = model.votes();
         assert!(!are_equal || votes.iter().max().unwrap() - votes.iter().min().unwrap() <= 1, "{votes:?}");
+    }
+}
+
+#[test]
+fn a_cluster_that_has_formed_without_zones_is_spread_over_them() {
+    for seed in 0..300 {
+        println!("seed {seed}");
+        let mut random = Random::new(seed);
+        let mut below = |end: usize| random.below(end as u64) as usize;
+        let (replicas, cores) = (1 + below(2), 3 + below(4));
+        let names = Vec::from_iter((0..4 + below(6)).map(|_| ["a", "b", "c", "d"][below(4)]));
+        let places = Place::of_machines(&names);
+        let mut model = Model::formed(&vec![cores; names.len()], replicas).unwrap();
+        model.members.iter_mut().for_each(|member| member.zone = places[member.machine].zone);
+        plan(&model.members, replicas).unwrap().stages.concat().iter().for_each(|step| model.apply(step));
+        assert_eq!(model.run(usize::MAX), 0);
+        model.check_even();
+        let (owners, zone) = (model.owners(), |node: usize| model.members[node].zone);
+        let zones = BTreeSet::from_iter(places.iter().map(|place| place.zone)).len();
+        for owner in &owners {
+            let shard = (0..model.members.len()).filter(|node| model.head(*node) == *owner);
+            assert!(BTreeSet::from_iter(shard.map(zone)).len() >= zones.min(replicas + 1), "{names:?}");
+            let votes = owners.iter().filter(|other| zone(**other) == zone(*owner)).count();
+            assert!(zones < 3 || votes * 2 < owners.len(), "{names:?}: {votes} of {}", owners.len());
+        }
     }
 }

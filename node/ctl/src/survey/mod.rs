@@ -2,6 +2,7 @@
 
 mod machines;
 mod node;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
