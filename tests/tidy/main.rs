@@ -55,9 +55,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/private", &[]),
     ("node/client", &["resp"]),
     (
-        "node/ctl",
-        &[
-            "base",
+        "node/ctl", &["base","commands","acl","scripting",
             "resp",
             "aof",
             "store",

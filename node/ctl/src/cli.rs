@@ -100,6 +100,8 @@ pub enum Command {
     },
     /// Restart one process after another, each after its masters have failed over.
     Restart(Restart),
+    #[command(flatten)]
+    Setup(crate::setup::Command),
     /// Copy all keys and functions into a new folder, with checksums.
     Backup {
         /// The folder.

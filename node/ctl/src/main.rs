@@ -2,6 +2,7 @@
 //!
 //! - `survey`: asks all nodes of a cluster, and groups them into processes and machines. `status` shows that.
 //! - `plan`: the steps from one layout to another, without I/O. `change` carries them out.
+//! - `setup`: the settings, users, functions and indexes of the machines.
 //! - `backup`: backups, and their restore and export.
 //! - `save`: ends a change or a restore with the keys on disk.
 //! - `files`: checks and repairs data files, without a server.
@@ -20,6 +21,7 @@ mod cli;
 mod files;
 mod plan;
 mod save;
+mod setup;
 mod snapshot;
 mod status;
 mod survey;
@@ -44,13 +46,18 @@ fn main() -> ExitCode {
         Ok(()) => Ok(cli),
         Err(why) => Err(Cli::command().error(clap::error::ErrorKind::InvalidValue, why)),
     };
-    let cli = Cli::try_parse().and_then(with_uri).unwrap_or_else(|e| {
-        let _ = e.print();
-        std::process::exit(if e.use_stderr() { UNKNOWN.into() } else { 0 })
-    });
+    let cli = Cli::try_parse_from(setup::with_options_first(std::env::args_os().collect()))
+        .and_then(with_uri)
+        .unwrap_or_else(|e| {
+            let _ = e.print();
+            std::process::exit(if e.use_stderr() { UNKNOWN.into() } else { 0 })
+        });
     let arguments = private::arguments();
     let passwords = client::find_passwords(&Cli::command(), &arguments).into_iter().zip(&arguments);
-    private::hide_arguments(&Vec::from_iter(passwords.map(|(at, word)| at.or(uri::find_login(word)))));
+    let passwords = passwords.map(|(at, word)| at.or(uri::find_login(word))).enumerate();
+    private::hide_arguments(&Vec::from_iter(
+        passwords.map(|(n, at)| at.or(setup::find_secret(&arguments[..=n]))),
+    ));
     if cli.json {
         console::begin_json();
     }
@@ -82,6 +89,13 @@ fn run(Cli { server, command, .. }: Cli) -> Result<u8> {
         }
         Command::Rebalance { options } => change(&[], &[], options),
         Command::Restart(restart) => change::restart(&mut open()?, restart),
+        Command::Setup(command) => {
+            let mut session = open()?;
+            let survey = session.survey()?;
+            let firsts =
+                survey.processes().into_iter().map(|it| survey.nodes[it.nodes[0]].line.address.clone());
+            setup::run(&mut session, &Vec::from_iter(firsts), command)
+        }
         Command::Backup { folder } => backup::take(&mut open()?, folder),
         Command::Restore { backup, merge } => backup::restore(&mut open()?, backup, *merge),
         Command::Export { backup, file, format } => backup::export(backup, file, (*format).into()),
