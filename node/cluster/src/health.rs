@@ -104,6 +104,10 @@ impl Cluster {
         let first = *self.health.first_update.get_or_insert(now);
         let delay = if self.knows_others() { WRITABLE_DELAY_MS } else { 0 };
         if master && !self.is_ok() && now.saturating_sub(first) < delay {
+            // That reason dates from its time as a replica, and would pass for certainty about its role.
+            if self.health.state == State::Fail(DownReason::SlotsUncovered) {
+                self.health.state = State::Fail(DownReason::Starting);
+            }
             return;
         }
         let mut state =

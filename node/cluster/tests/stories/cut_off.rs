@@ -1,6 +1,6 @@
 //! A master that is cut off stops serving before it can be replaced, and no other master stops with it.
 
-use cluster::Config;
+use cluster::{Config, DownReason, State};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -77,4 +77,18 @@ fn a_master_that_has_stalled_gives_the_voters_time_to_answer() {
         }
         assert!(!net.logged(0, "No answer from a majority"), "{case}");
     });
+}
+
+#[test]
+fn a_replica_that_is_promoted_right_after_its_start_waits_like_a_master_that_has_started() {
+    let mut net = shards(1000, 0);
+    net.kill(3);
+    net.restart(3);
+    net.advance(200);
+    net.ok(3, "DELSLOTS 16383");
+    assert_eq!(net.nodes[3].state(), State::Fail(DownReason::SlotsUncovered));
+    net.ok(3, "FAILOVER TAKEOVER");
+    net.advance(200);
+    assert_eq!(net.nodes[3].state(), State::Fail(DownReason::Starting));
+    assert!(net.nodes[3].may_be_replaced());
 }
