@@ -498,7 +498,9 @@ impl Pending {
             Some(reading)
         })?;
         // The ingress of a process of replicas serves reads, and what it shows may be lost with the master.
-        if !node.is_ingress() || world.setup.shape != Shape::Pair || world.setup.is_synchronous {
+        let is_one_down = world.history.borrow().ends.iter().any(|end| end.down.until >= self.sent.at.time);
+        let may_be_replica = world.setup.shape == Shape::Pair || world.setup.has_replicas() && is_one_down;
+        if !node.is_ingress() || !may_be_replica || world.setup.is_synchronous {
             let (books, now) = (&mut *world.books.borrow_mut(), world.stamp());
             if source.is_master() {
                 books.enter_sightings(&reading, now);
