@@ -331,17 +331,19 @@ fn bulk_at(bytes: &[u8], at: usize) -> Option<(&[u8], usize)> {
 #[inline(always)]
 fn header_number(line: &[u8], from: usize) -> Option<(Option<i64>, usize)> {
     // Fast path for numbers of up to four digits: no search for the end of the line.
-    let mut value: i64 = 0;
-    for (i, &b) in line.iter().enumerate().skip(from).take(5) {
-        match b {
-            b'0'..=b'9' if i == from || value > 0 => value = value * 10 + i64::from(b - b'0'),
-            b'\r' if i > from && line[0] != b'\r' => {
-                return (line.len() > i + 1).then_some((Some(value), i + 2));
-            }
-            _ => break,
+    let number = |digits: &[u8]| {
+        let value = digits.iter().fold(0, |value, digit| value * 10 + i64::from(digit - b'0'));
+        Some((Some(value), from + digits.len() + 2))
+    };
+    match *line.get(from..).filter(|_| line.first() != Some(&b'\r')).unwrap_or_default() {
+        [a @ b'0'..=b'9', b'\r', _, ..] => number(&[a]),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', b'\r', _, ..] => number(&[a, b]),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', b'\r', _, ..] => number(&[a, b, c]),
+        [a @ b'1'..=b'9', b @ b'0'..=b'9', c @ b'0'..=b'9', d @ b'0'..=b'9', b'\r', _, ..] => {
+            number(&[a, b, c, d])
         }
+        _ => any_header_number(line, from),
     }
-    any_header_number(line, from)
 }
 
 #[cold]

@@ -164,6 +164,12 @@ fn search_keys(command: &Command, args: &Args<'_>) -> KeySlots {
     keys
 }
 
+/// Whether every command on keys of `slot` runs on this core.
+#[inline(always)]
+pub fn is_plainly_here(cluster: &Cluster, slot: Slot) -> bool {
+    cluster.serves(slot) && cluster.is_ok() && !is_moving(cluster, slot)
+}
+
 /// Routes a command whose keys are all in `slot`. `presence` is called only if the slot is migrating.
 #[inline(always)]
 pub fn route<'a>(
@@ -173,7 +179,7 @@ pub fn route<'a>(
     route_flags: RouteFlags,
     presence: impl FnOnce() -> KeysPresent<'a>,
 ) -> Route {
-    if cluster.serves(slot) && cluster.is_ok() && !is_moving(cluster, slot) {
+    if is_plainly_here(cluster, slot) {
         return Route::Here;
     }
     route_slow_path(cluster, command, slot, route_flags, presence)

@@ -50,6 +50,9 @@ pub fn place_request(
     let slot = match keys {
         KeySlots::None => return Ok(Place::Here(None)),
         KeySlots::Across => return Err(CROSS_SLOT),
+        KeySlots::In(slot) if route::is_plainly_here(&core.cluster, slot) => {
+            return Ok(Place::Here(Some(slot)));
+        }
         KeySlots::In(slot) => slot,
     };
     // Subscriptions stay on the core that accepted the connection.
