@@ -55,7 +55,12 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/private", &[]),
     ("node/client", &["resp"]),
     (
-        "node/ctl", &["base","commands","acl","scripting",
+        "node/ctl",
+        &[
+            "base",
+            "commands",
+            "acl",
+            "scripting",
             "resp",
             "aof",
             "store",

@@ -70,7 +70,8 @@ pub struct Server {
 pub enum Command {
     /// Show what is wrong, and the machines. Exits with 0 (fine), 1 (warning), 2 (critical) or 3 (unknown).
     Status,
-    /// Add machines whose servers run and are empty, and give them their share.
+    /// Add machines whose servers run and are empty, and give them their share. Those with 'cluster-layout
+    /// replicated' become members of a group.
     Add {
         #[arg(required = true, value_name = "MACHINE")]
         machines: Vec<String>,
@@ -106,15 +107,12 @@ pub enum Command {
     Backup {
         /// The folder.
         folder: PathBuf,
+        /// Only check the folder and the masters.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Load a backup or an RDB file into an empty cluster of any size.
-    Restore {
-        /// The folder of a backup, or an RDB file.
-        backup: PathBuf,
-        /// Also if the cluster has keys. These stay as they are, and only the missing ones are added.
-        #[arg(long)]
-        merge: bool,
-    },
+    Restore(Restore),
     /// Write a backup as one RDB file for a standalone server.
     Export {
         /// The folder of a backup, or an RDB file.
@@ -124,6 +122,9 @@ pub enum Command {
         /// The server that will load it. This matters only for hashes with fields that expire.
         #[arg(long = "for", value_enum, default_value = "redis")]
         format: Format,
+        /// Only check the backup, and show what the file would have.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Check a data directory, a backup, an RDB file or an AOF. Exits with 1 if something is damaged.
     Check {
@@ -158,8 +159,26 @@ pub struct Layout {
     /// Replicas for each master [default: cluster-replicas, or else as many as each has now].
     #[arg(long, value_parser = clap::value_parser!(u8).range(..=100))]
     pub replicas: Option<u8>,
+    /// Go on although the check finds that the change breaks clients or puts data at risk.
+    #[arg(long)]
+    pub force: bool,
     #[command(flatten)]
     pub consent: Consent,
+}
+
+#[derive(Args)]
+pub struct Restore {
+    /// The folder of a backup, or an RDB file.
+    pub backup: PathBuf,
+    /// Also if the cluster has keys. These stay as they are, and only the missing ones are added.
+    #[arg(long)]
+    pub merge: bool,
+    /// Merge although the keys of the backup may not fit into maxmemory.
+    #[arg(long)]
+    pub force: bool,
+    /// Only check the backup and the cluster.
+    #[arg(long)]
+    pub dry_run: bool,
 }
 
 #[derive(Args)]
@@ -171,7 +190,7 @@ pub struct Restart {
     #[arg(long)]
     pub all: bool,
     /// Also restart masters without a replica on another machine. Their slots are down meanwhile, and they have only
-    /// what they have saved.
+    /// what they have saved. This also overrides the check.
     #[arg(long)]
     pub force: bool,
     #[command(flatten)]

@@ -80,6 +80,11 @@ pub fn agrees(consent: Consent) -> Result<bool> {
     }
 }
 
+/// The error of a command that has failed before its first change.
+pub fn unchanged(why: String) -> String {
+    format!("{why}\nNothing was changed.")
+}
+
 /// Shows the state of long work now and then.
 pub struct Progress(Instant);
 

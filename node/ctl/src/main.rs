@@ -4,6 +4,7 @@
 //! - `plan`: the steps from one layout to another, without I/O. `change` carries them out.
 //! - `setup`: the settings, users, functions and indexes of the machines.
 //! - `backup`: backups, and their restore and export.
+//! - `mark`: notes of unfinished work, which the servers keep.
 //! - `save`: ends a change or a restore with the keys on disk.
 //! - `files`: checks and repairs data files, without a server.
 //! - `snapshot`: reads and writes RDB files for `backup` and `files`.
@@ -19,6 +20,7 @@ mod backup;
 mod change;
 mod cli;
 mod files;
+mod mark;
 mod plan;
 mod save;
 mod setup;
@@ -78,9 +80,9 @@ fn main() -> ExitCode {
 fn run(Cli { server, command, .. }: Cli) -> Result<u8> {
     let open = || Session::open(&server);
     let change =
-        |added: &[String], removed: &[String], options| Change { added, removed, options }.run(&mut open()?);
+        |added: &[String], removed: &[String], options| Change { added, removed, options }.run(&server);
     match &command {
-        Command::Status => return status::show(&open()?.survey()?),
+        Command::Status => return status::show(&mut open()?),
         Command::Check { path } => return files::check(path),
         Command::Add { machines, options } => change(machines, &[], options),
         Command::Remove { machines, options } => change(&[], machines, options),
@@ -89,16 +91,12 @@ fn run(Cli { server, command, .. }: Cli) -> Result<u8> {
         }
         Command::Rebalance { options } => change(&[], &[], options),
         Command::Restart(restart) => change::restart(&mut open()?, restart),
-        Command::Setup(command) => {
-            let mut session = open()?;
-            let survey = session.survey()?;
-            let firsts =
-                survey.processes().into_iter().map(|it| survey.nodes[it.nodes[0]].line.address.clone());
-            setup::run(&mut session, &Vec::from_iter(firsts), command)
+        Command::Setup(command) => setup::run(&mut open()?, command),
+        Command::Backup { folder, dry_run } => backup::take(&mut open()?, folder, *dry_run),
+        Command::Restore(options) => backup::restore(&mut open()?, options),
+        Command::Export { backup, file, format, dry_run } => {
+            backup::export(backup, file, (*format).into(), *dry_run)
         }
-        Command::Backup { folder } => backup::take(&mut open()?, folder),
-        Command::Restore { backup, merge } => backup::restore(&mut open()?, backup, *merge),
-        Command::Export { backup, file, format } => backup::export(backup, file, (*format).into()),
         Command::Repair { path, to, consent } => files::repair(path, *to, *consent),
     }
     .map(|()| 0)

@@ -1,7 +1,7 @@
 //! Brings the keys that masters have just received to their disks. The next save point may be an hour away.
 
 use crate::Result;
-use crate::survey::{Session, Survey};
+use crate::survey::{Layout, Node, Session, Survey};
 
 /// Has each process with masters write a snapshot, or waits for its AOF. Warns of those that keep nothing on disk.
 pub fn masters(session: &mut Session) -> Result<()> {
@@ -9,7 +9,8 @@ pub fn masters(session: &mut Session) -> Result<()> {
     let mut saving = Vec::new();
     for process in survey.processes() {
         let mut nodes = process.nodes.iter().map(|node| &survey.nodes[*node]);
-        let Some(node) = nodes.find(|node| node.has_slots() && node.info.number("aof_enabled") == 0) else {
+        let Some(node) = nodes.find(|node| has_keys(&survey, node) && node.info.number("aof_enabled") == 0)
+        else {
             continue;
         };
         match session.call(&node.line.address, &["CONFIG", "GET", "save"])?.items() {
@@ -40,16 +41,23 @@ pub fn masters(session: &mut Session) -> Result<()> {
     session.wait(advance).map(drop)
 }
 
+/// Any replica of a group may be the next master.
+fn has_keys(survey: &Survey, node: &Node) -> bool {
+    node.has_slots() || survey.layout == Layout::Replicated && node.answers() && node.line.master.is_some()
+}
+
 /// After a full synchronization, an AOF has the keys only when its rewrite has ended.
 fn rewrite(survey: &Survey) -> Option<String> {
-    survey.owners().filter(|node| node.info.number("aof_enabled") > 0).find_map(|node| {
-        let (name, info) = (node.name(), &node.info);
-        if info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") == 0 {
-            return None;
-        }
-        Some(format!(
-            "{name} has been rewriting its AOF for {} s",
-            info.number("aof_current_rewrite_time_sec")
-        ))
-    })
+    survey.nodes.iter().filter(|node| has_keys(survey, node) && node.info.number("aof_enabled") > 0).find_map(
+        |node| {
+            let (name, info) = (node.name(), &node.info);
+            if info.number("aof_rewrite_in_progress") + info.number("aof_rewrite_scheduled") == 0 {
+                return None;
+            }
+            Some(format!(
+                "{name} has been rewriting its AOF for {} s",
+                info.number("aof_current_rewrite_time_sec")
+            ))
+        },
+    )
 }

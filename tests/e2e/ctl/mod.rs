@@ -2,6 +2,7 @@
 
 mod backup;
 mod changes;
+mod checks;
 mod files;
 mod shortfalls;
 
@@ -36,6 +37,24 @@ fn fails_with(port: u16, words: &[&str], cause: &str) {
     assert!(code != 0 && text.contains(cause), "{words:?}: {code}: {text}");
 }
 
+fn json(port: u16, words: &[&str]) -> serde_json::Value {
+    serde_json::from_slice(&command(port, words).arg("--json").output().expect("it was built").stdout)
+        .expect("JSON")
+}
+
+/// The checks in a list of problems or risks.
+fn names_in(list: &serde_json::Value) -> Vec<String> {
+    list.as_array()
+        .expect("a list")
+        .iter()
+        .map(|it| it["check"].as_str().expect("a name").to_owned())
+        .collect()
+}
+
+fn problems(port: u16) -> Vec<String> {
+    names_in(&json(port, &["status"])["problems"])
+}
+
 fn text(path: &Path) -> &str {
     path.to_str().expect("a name of ours")
 }
@@ -62,7 +81,7 @@ fn three_machines() -> [Process; 3] {
 
 /// The masters, replicas and slots of each machine.
 fn layout(port: u16) -> Vec<[u64; 3]> {
-    let status: serde_json::Value = serde_json::from_str(&ctl(port, &["status", "--json"]).1).expect("JSON");
+    let status = json(port, &["status"]);
     let totals =
         |it: &serde_json::Value| ["masters", "replicas", "slots"].map(|name| it[name].as_u64().expect(name));
     status["machines"].as_array().expect("a list").iter().map(totals).collect()

@@ -5,7 +5,7 @@ use std::fs;
 use kit::{Client, Value, ringmaster, wait_until};
 
 use super::backup::whole_server;
-use super::{fails_with, succeeds, text};
+use super::{fails_with, json, problems, succeeds, text};
 use crate::nodes::{ask, attach};
 
 #[test]
@@ -77,6 +77,31 @@ fn a_change_that_is_run_again_still_has_to_save() {
     let (server, _) = whole_server(1, &["--save", "3600 1"]);
     fs::create_dir_all(server.folder.join("dump.rdb/in-the-way")).expect("the folder is ours");
     fails_with(server.port, &["rebalance", "--yes"], "cannot save");
+}
+
+#[test]
+fn a_restore_is_unfinished_until_it_has_saved() {
+    let ((source, mut writer), (target, mut reader)) =
+        (whole_server(1, &[]), whole_server(1, &["--save", "3600 1"]));
+    writer.lines(["JSON.SET a $ 1", "SETRANGE b 20000000 x"].map(String::from));
+    let [folder, file] = ["backup", "export.rdb"].map(|name| source.folder.join(name));
+    succeeds(source.port, &["backup", text(&folder), "--dry-run"]);
+    assert!(!folder.exists());
+    succeeds(source.port, &["backup", text(&folder)]);
+    assert_eq!(json(0, &["export", text(&folder), text(&file), "--dry-run"])["modules"][0], "RedisJSON");
+    succeeds(target.port, &["restore", text(&folder), "--dry-run"]);
+    assert!(!file.exists() && reader.line("DBSIZE") == Value::Integer(0));
+
+    let (obstacle, restore) = (target.folder.join("dump.rdb"), ["restore", text(&folder)]);
+    fs::create_dir_all(obstacle.join("in-the-way")).expect("the folder is ours");
+    fails_with(target.port, &restore, "cannot save");
+    assert!(problems(target.port).contains(&"unfinished_restore".into()));
+    fs::remove_dir_all(obstacle).expect("the folder is ours");
+    succeeds(target.port, &restore);
+    assert!(problems(target.port).is_empty());
+    fails_with(target.port, &restore, "The cluster has 2 keys");
+    reader.lines(["DEL b", "CONFIG SET maxmemory 16mb"].map(String::from));
+    fails_with(target.port, &["restore", text(&folder), "--merge"], "Raise maxmemory, or add --force");
 }
 
 #[test]

@@ -20,9 +20,9 @@ use std::path::{Path, PathBuf};
 use base::{SLOT_COUNT, Slot, key_slot};
 use cluster::SlotSet;
 pub use export::export;
-pub use restore::restore;
+pub use restore::{is_restoring, restore};
 use sha2::{Digest, Sha256};
-use store::{DbIndex, Entry};
+use store::{DbIndex, Entry, ValueRef};
 pub use take::take;
 
 use crate::Result;
@@ -44,6 +44,9 @@ pub struct Backup {
     /// That of the keys that count.
     pub summary: Summary,
     is_partial: bool,
+    json_documents: u64,
+    /// The memory that the keys of each slot take.
+    sizes: Vec<u64>,
 }
 
 fn sha256(path: &Path) -> Result<String> {
@@ -75,11 +78,21 @@ impl Backup {
             true => (verified_parts(path)?, sha256(&path.join(INDEX))?),
             false => (vec![(path.to_owned(), Slot::all().collect())], sha256(path)?),
         };
-        let backup = Backup { parts, id, summary: Summary::default(), is_partial: false };
+        let backup = Backup {
+            parts,
+            id,
+            summary: Summary::default(),
+            is_partial: false,
+            json_documents: 0,
+            sizes: Vec::new(),
+        };
+        let (mut json_documents, mut sizes) = (0, vec![0; SLOT_COUNT]);
         let (mut total, mut keys, mut is_partial) = (Summary::default(), 0, false);
         let summaries = backup.read(|_, entry| {
             is_partial |= entry.key() == restore::MARK.as_bytes();
             keys += 1;
+            json_documents += u64::from(matches!(entry.view().value(), ValueRef::Json(_)));
+            sizes[key_slot(entry.key()).index()] += entry.memory_usage() as u64;
             Ok(())
         });
         for part in summaries? {
@@ -101,7 +114,7 @@ impl Backup {
                 }
             }
         }
-        Ok(Backup { summary: Summary { keys, ..total }, is_partial, ..backup })
+        Ok(Backup { summary: Summary { keys, ..total }, is_partial, json_documents, sizes, ..backup })
     }
 
     /// # Errors

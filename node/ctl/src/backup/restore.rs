@@ -1,9 +1,9 @@
 //! `restore`: sends each key of a backup to its master. It replaces no key, so it can be run again at any point.
 //!
-//! A key marks a cluster whose data comes from an unfinished restore. It is written first and deleted last.
+//! A key marks a cluster whose data comes from an unfinished restore. It is written first and deleted last. Marks cover the
+//! save after that, which must not have this key.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use base::{SLOT_COUNT, key_slot};
 use client::{Admin, Value, encode_command};
@@ -11,7 +11,9 @@ use rdb::format::Family;
 use store::{DbIndex, Entry};
 
 use super::{Backup, library_name};
-use crate::console::{Progress, counted};
+use crate::cli::Restore;
+use crate::console::{Progress, counted, report, unchanged};
+use crate::mark::{Mark, RESTORE};
 use crate::snapshot::STEP_BYTES;
 use crate::survey::{Address, Node, Session, Survey};
 use crate::{Result, save};
@@ -20,6 +22,9 @@ pub const MARK: &str = "ringmaster-ctl:unfinished-restore";
 
 /// The most commands in a batch. Their replies must fit into the buffers of a socket.
 const BATCH: usize = 512;
+
+/// The keys that are looked up to estimate how much of a backup is missing.
+const SAMPLES: u64 = 10_000;
 
 /// A connection to a master, or to an ingress for all of them.
 struct Target {
@@ -34,14 +39,29 @@ struct Target {
     kept: u64,
 }
 
-pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
-    let backup = Backup::open(path)?;
+/// Whether a restore is running, or was interrupted.
+pub fn is_restoring(session: &Session, survey: &Survey) -> bool {
+    let owner =
+        survey.owners().find(|node| node.answers() && node.line.slots.contains(key_slot(MARK.as_bytes())));
+    owner.is_some_and(|node| session.call(&node.line.address, &["EXISTS", MARK]) == Ok(Value::Integer(1)))
+        || RESTORE.is_set(session, survey)
+}
+
+pub fn restore(session: &mut Session, options: &Restore) -> Result<()> {
+    let Restore { merge, force, dry_run, .. } = *options;
+    let backup = Backup::open(&options.backup)?;
     let survey = session.survey()?;
-    survey.check_coverage()?;
+    survey.check_coverage().map_err(unchanged)?;
+    if let Some(master) = session.links(&survey).ok().and_then(|links| links.master) {
+        return Err(unchanged(format!("This server is a replica. Restore into its master, {master}.")));
+    }
+    let unsaved = [Mark(&backup.id), RESTORE];
     let (mut targets, by_slot) = connect(session, &survey)?;
     let marked = by_slot[key_slot(MARK.as_bytes()).index()];
     let keys: u64 = survey.owners().map(|node| node.info.keys()).sum();
-    if keys > 0 && !merge && targets[marked].admin.call(&["GET", MARK])?.text() != backup.id {
+    let resumes = targets[marked].admin.call(&["GET", MARK])?.text() == backup.id
+        || unsaved.iter().all(|it| it.is_set(session, &survey));
+    if keys > 0 && !merge && !resumes {
         return Err(format!(
             "The cluster has {}. Nothing was changed. Empty it with FLUSHALL on each master, or use --merge, which adds only \
              the keys that it lacks.",
@@ -58,19 +78,38 @@ pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
         target.admin.call(&["SELECT", &last]).map_err(lacks)?;
         target.database = backup.summary.last_database;
     }
+    if let Some(why) = lack_of_memory(&missing_sizes(&backup, &mut targets, &by_slot, &survey)?, &survey) {
+        // In an empty cluster, an attempt puts nothing at risk.
+        if keys > 0 && merge && !force {
+            return Err(unchanged(format!("{why} Raise maxmemory, or add --force.")));
+        }
+        say!("Warning: {why}");
+    }
+    report("keys", backup.summary.keys);
+    if dry_run {
+        say!("Plan: restore {}.", counted(backup.summary.keys, "key"));
+        return backup.check_complete();
+    }
+    if resumes && survey.owners().any(|node| node.info.text("rdb_last_bgsave_status") == "err") {
+        // Writes are refused until a save has succeeded.
+        save::masters(session)?;
+    }
     let mut run = || {
         targets[marked].call(&["SET", MARK, &backup.id])?;
         let gaps = define(&backup, &mut targets, merge)?;
         load(&backup, &mut targets, &by_slot)?;
         check_nothing_lost(&survey, &session.survey()?)?;
+        unsaved.iter().for_each(|mark| mark.put(session, &survey, true));
         targets[marked].call(&["DEL", MARK]).map(|()| gaps)
     };
     let gaps = run()
         .map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
     save::masters(session).map_err(|why| {
-        format!("{why}\nAll keys are restored, but a restart would lose them. Remove the cause, and run BGSAVE on each master.")
+        format!("{why}\nAll keys are restored, but a restart would lose them. Remove the cause, and run the same command again.")
     })?;
+    unsaved.iter().rev().for_each(|mark| mark.put(session, &survey, false));
     let kept: u64 = targets.iter().map(|target| target.kept).sum();
+    report("restored", backup.summary.keys - kept);
     let rest = if kept > 0 { format!(", and {kept} were there already") } else { String::new() };
     let restored = counted(backup.summary.keys - kept, "key");
     if !gaps.is_empty() {
@@ -81,6 +120,54 @@ pub fn restore(session: &mut Session, path: &Path, merge: bool) -> Result<()> {
     }
     say!("Done: restored {restored}{rest}.");
     backup.check_complete()
+}
+
+/// Names a process that has no room for these further bytes in each slot.
+fn lack_of_memory(sizes: &[u64], survey: &Survey) -> Option<String> {
+    survey.processes().into_iter().find_map(|process| {
+        let cores = || process.nodes.iter().map(|node| &survey.nodes[*node]);
+        let masters =
+            cores().flat_map(|core| survey.master_of(&core.line.id)).filter(|_| cores().any(Node::has_slots));
+        let added: u64 =
+            masters.flat_map(|master| master.line.slots.iter()).map(|slot| sizes[slot.index()]).sum();
+        let needed = added + cores().map(|core| core.info.number("used_memory")).sum::<u64>();
+        let (name, limit) = (&process.name, cores().next()?.info.memory_limit());
+        (added > 0 && needed > limit).then(|| {
+            format!(
+                "{name} needs about {} MiB, and its limit is {} MiB.",
+                needed.div_ceil(1 << 20),
+                limit >> 20
+            )
+        })
+    })
+}
+
+/// The memory of the keys of `backup` by slot. If they do not all fit, those that exist already are left out.
+fn missing_sizes(
+    backup: &Backup,
+    targets: &mut [Target],
+    by_slot: &[usize],
+    survey: &Survey,
+) -> Result<Vec<u64>> {
+    if lack_of_memory(&backup.sizes, survey).is_none() || survey.owners().all(|node| node.info.keys() == 0) {
+        return Ok(backup.sizes.clone());
+    }
+    let mut sizes = vec![0; SLOT_COUNT];
+    let (step, mut unasked) = (backup.sizes.iter().sum::<u64>() / SAMPLES, 0);
+    backup.read(|database, entry| {
+        // Each key that is looked up stands for the bytes since the last one.
+        unasked += entry.memory_usage() as u64;
+        if unasked > step {
+            let (slot, bytes) = (key_slot(entry.key()).index(), std::mem::take(&mut unasked));
+            let target = &mut targets[by_slot[slot]];
+            target.select(database);
+            target.flush()?;
+            sizes[slot] +=
+                if target.admin.ask(&[b"EXISTS", entry.key()])?.integer() == 0 { bytes } else { 0 };
+        }
+        Ok(())
+    })?;
+    Ok(sizes)
 }
 
 /// The targets, and the index of that of each slot.
@@ -105,7 +192,7 @@ fn connect(session: &Session, survey: &Survey) -> Result<(Vec<Target>, Vec<usize
     let mut by_slot = vec![0; SLOT_COUNT];
     // It has all databases.
     if let Some(Ok(ingress)) =
-        survey.owners().next().zip(survey.whole_ingress()).map(|(node, it)| target(node, &it))
+        survey.owners().next().zip(session.whole_ingress(survey)).map(|(node, it)| target(node, &it))
     {
         return Ok((vec![ingress], by_slot));
     }

@@ -17,9 +17,9 @@ use serde_json::json;
 use super::restore::MARK;
 use super::{FORMAT, INCOMPLETE, INDEX, PARTIAL, SUMS, sha256};
 use crate::Result;
-use crate::console::counted;
+use crate::console::{counted, report};
 use crate::snapshot::{self, Summary, failed};
-use crate::survey::{Address, Line, Node, Session, Survey, in_parallel, parse_slots};
+use crate::survey::{Address, Layout, Line, Node, Session, Survey, in_parallel, parse_slots};
 
 /// A snapshot in the folder.
 struct Part {
@@ -40,9 +40,18 @@ struct Job<'a> {
     is_partial: AtomicBool,
 }
 
-pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
+pub fn take(session: &mut Session, folder: &Path, dry_run: bool) -> Result<()> {
     let survey = session.survey()?;
     survey.check_coverage()?;
+    if dry_run {
+        if folder.exists() {
+            leftovers(folder)?;
+        }
+        let keys: u64 = survey.owners().map(|node| node.info.keys()).sum();
+        report("keys", keys);
+        say!("Plan: copy {} into {}.", counted(keys, "key"), folder.display());
+        return Ok(());
+    }
     prepare(folder)?;
     let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let mut job = Job {
@@ -59,6 +68,7 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
         json!({ "file": part.file, "source": part.source.to_string(), "slots": slots.join(" ") })
     };
     let parts = Vec::from_iter(job.parts.iter().map(describe));
+    report("parts", &parts[..]);
     let write = |name, text: String| {
         let path = folder.join(name);
         // The content gets the permissions of the file that it replaces.
@@ -89,15 +99,20 @@ pub fn take(session: &mut Session, folder: &Path) -> Result<()> {
     Ok(())
 }
 
+/// The names in `folder`, which must be empty or have an incomplete backup.
+fn leftovers(folder: &Path) -> Result<Vec<String>> {
+    let names = fs::read_dir(folder).map_err(failed(folder))?.flatten();
+    let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
+    if names.iter().any(|name| name != "lost+found") && !folder.join(INCOMPLETE).exists() {
+        return Err(format!("{} is not empty. A backup needs a new folder.", folder.display()));
+    }
+    Ok(names)
+}
+
 /// Makes an empty folder with the mark of an incomplete backup. Only the files of such a backup are deleted.
 fn prepare(folder: &Path) -> Result<()> {
     private::create_folder(folder).and_then(|()| durable::sync_folder_of(folder)).map_err(failed(folder))?;
-    let names = fs::read_dir(folder).map_err(failed(folder))?.flatten();
-    let names = Vec::from_iter(names.map(|entry| entry.file_name().to_string_lossy().into_owned()));
-    let mark = folder.join(INCOMPLETE);
-    if names.iter().any(|name| name != "lost+found") && !mark.exists() {
-        return Err(format!("{} is not empty. A backup needs a new folder.", folder.display()));
-    }
+    let (names, mark) = (leftovers(folder)?, folder.join(INCOMPLETE));
     let file = File::options().create(true).append(true).open(&mark).map_err(failed(&mark))?;
     if let Err(fs::TryLockError::WouldBlock) = file.try_lock() {
         return Err(format!("Another backup is being written to {}.", folder.display()));
@@ -113,6 +128,10 @@ fn prepare(folder: &Path) -> Result<()> {
 impl Job<'_> {
     /// Fetches a snapshot from each master that has missing slots. Returns what is still missing.
     fn advance(&mut self, session: &Session, survey: &Survey) -> Result<Option<String>> {
+        // A master without a majority may have been replaced.
+        if let (Layout::Replicated, Err(why)) = (survey.layout, survey.check_coverage()) {
+            return Ok(Some(why));
+        }
         if let Some(node) = survey.replaced_owner() {
             return Ok(Some(format!(
                 "{} claims slots that a newer master has, so its keys may be stale",
@@ -120,7 +139,7 @@ impl Job<'_> {
             )));
         }
         if let Some(ingress) =
-            survey.whole_ingress().filter(|_| self.parts.is_empty() && !self.avoids_ingress)
+            session.whole_ingress(survey).filter(|_| self.parts.is_empty() && !self.avoids_ingress)
             && let Err(why) = self.fetch_process(session, &ingress)
         {
             return Ok(Some(why));

@@ -1,5 +1,6 @@
 //! Carries out the steps of a plan. Each is a goal: it sends its command whenever the cluster has not reached it yet.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use client::Value;
@@ -17,7 +18,7 @@ const SLOTS_AT_ONCE: usize = 512;
 const MOVES_AT_ONCE: usize = 16;
 
 /// When a failover that has not happened is asked for again. By default it gives up after five seconds.
-const FAILOVER_RETRY: Duration = Duration::from_secs(6);
+pub const FAILOVER_RETRY: Duration = Duration::from_secs(6);
 
 /// How long a node may be silent before the change is given up. Its masters are being replaced then.
 const SILENCE_LIMIT: Duration = Duration::from_secs(3);
@@ -28,6 +29,8 @@ pub struct Cast {
     pub nodes: Vec<(String, String)>,
     /// The IDs of those that leave.
     pub leaving: Vec<String>,
+    /// By ID, the number of evicted keys of the nodes that must evict no more.
+    pub evictions: BTreeMap<String, u64>,
 }
 
 impl Cast {
@@ -61,6 +64,7 @@ impl Cast {
                 };
             }
             heard = Instant::now();
+            self.check_evictions(survey)?;
             let (mut states, mut moves) = (Vec::new(), 0);
             for (step, mut tried) in std::mem::take(&mut open) {
                 let state = match step {
@@ -78,6 +82,16 @@ impl Cast {
             }
             Ok(if open.is_empty() { self.unrest(survey) } else { Some(some_of(&states)) })
         })
+    }
+
+    fn check_evictions(&self, survey: &Survey) -> Result<()> {
+        let evicts = |it: &&Node| {
+            self.evictions.get(&it.line.id).is_some_and(|old| it.info.number("evicted_keys") > *old)
+        };
+        match survey.nodes.iter().find(evicts) {
+            Some(node) => Err(format!("{} has begun to evict keys. Raise its maxmemory.", node.name())),
+            None => Ok(()),
+        }
     }
 
     /// Names a node that does not answer. No command is sent then, because it might take the last copy of some keys.

@@ -15,12 +15,18 @@ pub struct Turn {
 }
 
 impl Turn {
+    pub fn is_taken(session: &Session, survey: &Survey) -> bool {
+        survey
+            .first_cores()
+            .iter()
+            .any(|it| session.subscribers(&it.line.address, CHANNEL).is_ok_and(|count| count > 0))
+    }
+
     /// # Errors
     /// Another change is running.
     pub fn take(session: &Session, survey: &Survey) -> Result<Turn> {
         let mut subscribers = Vec::new();
-        let firsts = survey.processes().into_iter().map(|process| &survey.nodes[process.nodes[0]]);
-        for address in firsts.filter(|node| node.answers()).map(|node| &node.line.address) {
+        for address in survey.first_cores().into_iter().map(|node| &node.line.address) {
             let mut admin = session.connect(address, session.patience)?;
             admin.call(&["SUBSCRIBE", CHANNEL]).map_err(|why| {
                 format!(
@@ -28,8 +34,7 @@ impl Turn {
                 )
             })?;
             subscribers.push(admin);
-            let reply = session.call(address, &["PUBSUB", "NUMSUB", CHANNEL])?;
-            if reply.items().get(1).is_some_and(|count| count.integer() > 1) {
+            if session.subscribers(address, CHANNEL)? > 1 {
                 return Err(format!(
                     "Another ringmaster-ctl is changing this cluster. Nothing was changed. If its machine has died, \
                      CLIENT LIST TYPE pubsub on {address} shows its connection, and CLIENT KILL ends it."

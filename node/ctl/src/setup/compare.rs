@@ -74,6 +74,10 @@ impl Setup {
         }
     }
 
+    pub fn names(&self, subject: Subject) -> Vec<String> {
+        self.entries(subject).unwrap_or_default().into_keys().collect()
+    }
+
     /// The users, libraries and indexes of this process that `other` lacks or has in another form, as `the user app`.
     pub fn lacking_in(&self, other: &Setup) -> Vec<String> {
         let mut lacking = BTreeSet::new();

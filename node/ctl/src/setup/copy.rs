@@ -17,7 +17,7 @@ pub fn copy(session: &Session, from: &Setup, to: &Address) -> Result<()> {
         }
         copy_indexes(session, from, &target)?;
     }
-    copy_users(session, from, &target)
+    copy_users(session, from, to)
 }
 
 fn copy_indexes(session: &Session, from: &Setup, target: &Setup) -> Result<()> {
@@ -46,7 +46,8 @@ fn copy_indexes(session: &Session, from: &Setup, target: &Setup) -> Result<()> {
     Ok(())
 }
 
-fn copy_users(session: &Session, from: &Setup, target: &Setup) -> Result<()> {
+pub fn copy_users(session: &Session, from: &Setup, to: &Address) -> Result<()> {
+    let target = &Setup::read(session, to)?;
     let present = target.users.as_ref()?;
     let differs =
         |user: &acl::User| present.get(user.name()).map(|it| users::rules(it)) != Some(users::rules(user));

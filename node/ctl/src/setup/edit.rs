@@ -6,7 +6,7 @@ use client::{Admin, Value};
 use super::{Machines, Setup, Words, send, text, words};
 use crate::Result;
 use crate::cli::Consent;
-use crate::console::{agrees, report};
+use crate::console::{agrees, report, unchanged};
 use crate::survey::Session;
 
 #[derive(Args, Clone, Copy)]
@@ -32,10 +32,6 @@ pub struct Edit {
     pub steps: Vec<(Words, Words)>,
     /// The commands that write its files.
     pub saves: Vec<Words>,
-}
-
-pub fn unchanged(why: String) -> String {
-    format!("{why}\nNothing was changed.")
 }
 
 /// Shows what changes on each machine. Returns whether to go on.

@@ -9,9 +9,10 @@ use client::Value;
 use scripting::{Answer, Engine, Settings, Version};
 
 use super::compare::Entries;
-use super::edit::{self, unchanged};
+use super::edit;
 use super::{Machines, Setup, Words, bytes, send, text, words};
 use crate::cli::Consent;
+use crate::console::unchanged;
 use crate::snapshot::failed;
 use crate::survey::{Address, Session};
 use crate::{Result, save};

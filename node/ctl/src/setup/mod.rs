@@ -18,12 +18,13 @@ pub use arguments::{find_secret, with_options_first};
 use clap::Subcommand;
 use client::{Admin, Value};
 pub use compare::differences;
-pub use copy::copy;
+pub use copy::{copy, copy_users};
 use serde_json::json;
 
 use crate::Result;
+use crate::change::Turn;
 use crate::console::{report, some_of};
-use crate::survey::{Address, Info, Session, in_parallel};
+use crate::survey::{Address, Info, Node, Session, in_parallel};
 
 #[derive(Subcommand)]
 pub enum Command {
@@ -175,10 +176,13 @@ impl Machines {
     }
 }
 
-/// Runs `command` on the processes that have a core at these addresses.
-pub fn run(session: &mut Session, processes: &[Address], command: &Command) -> Result<()> {
-    let read = |address: &Address| {
-        let setup = Setup::read(session, address)?;
+/// Runs `command` on all processes of the deployment.
+pub fn run(session: &mut Session, command: &Command) -> Result<()> {
+    let survey = session.deployment()?;
+    let _turn = command.is_change().then(|| Turn::take(session, &survey)).transpose()?;
+    let processes = survey.all_first_cores();
+    let read = |node: &&Node| {
+        let setup = node.silence.clone().map_or_else(|| Setup::read(session, &node.line.address), Err)?;
         match (command, &setup.users, &setup.libraries) {
             (Command::Function(_), ..) if setup.is_witness() => Ok(None),
             (Command::Acl(_), Err(why), _) | (Command::Function(_), _, Err(why)) => Err(why.clone()),
@@ -186,10 +190,10 @@ pub fn run(session: &mut Session, processes: &[Address], command: &Command) -> R
         }
     };
     let mut machines = Machines { reached: Vec::new(), missed: Vec::new() };
-    for (address, setup) in processes.iter().zip(in_parallel(processes, read)) {
+    for (node, setup) in processes.iter().zip(in_parallel(&processes, read)) {
         match setup {
             Ok(setup) => machines.reached.extend(setup),
-            Err(why) => machines.missed.push((address.to_string(), why)),
+            Err(why) => machines.missed.push((node.name(), why)),
         }
     }
     report(

@@ -4,8 +4,9 @@ use clap::Subcommand;
 use config::{Config, Row, SetContext};
 
 use super::compare::Entries;
-use super::edit::{self, Edit, Options, unchanged};
+use super::edit::{self, Edit, Options};
 use super::{Machines, Setup, Subject, users, words};
+use crate::console::unchanged;
 use crate::survey::{Address, Info, Session};
 use crate::{Result, save};
 
@@ -95,10 +96,7 @@ pub fn read(session: &Session, address: &Address, info: &Info) -> Result<Entries
     let mut settings = get(address, &Vec::from_iter(rows().map(|row| row.name)))?;
     // The port of a core shows `cluster-databases` under this name.
     settings.remove("databases");
-    if let port @ 1.. = info.number("ringmaster_ingress_port") as u16 {
-        let ingress = Address { port, ..address.clone() };
-        // An older server neither relays nor knows the command.
-        let _ = session.call(&ingress, &["RELAY", "OFF"]);
+    if let Some(ingress) = session.ingress_of(address, info) {
         settings.extend(get(&ingress, &["databases"]).unwrap_or_default());
     }
     Ok(settings)

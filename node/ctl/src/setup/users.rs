@@ -4,9 +4,10 @@ use acl::{Defaults, User, Users};
 use clap::Subcommand;
 
 use super::compare::Entries;
-use super::edit::{self, Edit, Options, unchanged};
+use super::edit::{self, Edit, Options};
 use super::{Machines, Setup, Words, bytes, settings, text, words};
 use crate::Result;
+use crate::console::unchanged;
 use crate::survey::{Address, Session};
 
 #[derive(Subcommand)]

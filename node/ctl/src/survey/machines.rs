@@ -5,12 +5,14 @@ use std::net::ToSocketAddrs;
 
 use base::{SLOT_COUNT, Slot};
 
+use super::Layout;
 use super::node::{Address, Node};
 use crate::Result;
 
 /// All nodes, ordered by address.
 pub struct Survey {
     pub nodes: Vec<Node>,
+    pub layout: Layout,
 }
 
 /// The nodes of a process or a machine.
@@ -29,7 +31,27 @@ impl Survey {
         for silent in nodes.iter_mut().filter(|node| !node.answers()) {
             served.iter().for_each(|slot| _ = silent.line.slots.remove(*slot));
         }
-        Survey { nodes }
+        let is_single = nodes.iter().all(|node| node.is_beside(&nodes[0]));
+        Survey { nodes, layout: if is_single { Layout::Single } else { Layout::Sharded } }
+    }
+
+    /// The first core of each process.
+    pub fn all_first_cores(&self) -> Vec<&Node> {
+        self.processes().iter().map(|process| &self.nodes[process.nodes[0]]).collect()
+    }
+
+    /// Those that answer.
+    pub fn first_cores(&self) -> Vec<&Node> {
+        self.all_first_cores().into_iter().filter(|node| node.answers()).collect()
+    }
+
+    pub fn names_of(&self, ids: &[String]) -> Vec<String> {
+        self.nodes.iter().filter(|node| ids.contains(&node.line.id)).map(Node::name).collect()
+    }
+
+    /// The first master with slots.
+    pub fn master(&self) -> Result<&Node> {
+        self.owners().next().ok_or_else(|| "There is no master.".to_owned())
     }
 
     pub fn index_of(&self, id: &str) -> Option<usize> {
@@ -55,6 +77,14 @@ impl Survey {
     /// # Errors
     /// Some slots have no master that answers.
     pub fn check_coverage(&self) -> Result<()> {
+        if let Some(Node { silence: Some(why), line, .. }) = self.owners().find(|node| node.refuses_login()) {
+            return Err(format!("The master {} refuses the login ({why}).", line.address));
+        }
+        if self.layout == Layout::Replicated && !self.owners().any(|it| it.info.text("group_state") == "ok") {
+            return Err("The group has no master that serves. Start a majority of its members. If they are lost for good, \
+                        send GROUP FAILOVER TAKEOVER to the one with the best data."
+                .to_owned());
+        }
         if let Some(Node { silence: Some(why), line, .. }) = self.owners().find(|node| !node.answers()) {
             return Err(format!(
                 "The master {} has slots and does not answer ({why}). Start it again, or wait until a replica has taken \
@@ -92,7 +122,10 @@ impl Survey {
         let (mut last_silent, mut first_port) = (None, 0);
         for (index, node) in self.nodes.iter().enumerate() {
             let Address { host, port } = &node.line.address;
-            if !node.answers() && last_silent.replace((host, *port)) != Some((host, port.saturating_sub(1))) {
+            let previous = Some((host, port.saturating_sub(1)));
+            if !node.answers()
+                && (last_silent.replace((host, *port)) != previous || self.layout.is_by_process())
+            {
                 first_port = *port;
             }
             let key = (&host[..], node.info.text("run_id"), if node.answers() { 0 } else { first_port });
@@ -109,7 +142,7 @@ impl Survey {
     /// The nodes by IP address; by process if all have the same. A new cluster is placed by the same rule.
     pub fn machines(&self) -> Vec<Group> {
         let hosts: BTreeSet<&String> = self.nodes.iter().map(|node| &node.line.address.host).collect();
-        if hosts.iter().filter(|host| !host.is_empty()).count() < 2 {
+        if self.layout.is_by_process() || hosts.iter().filter(|host| !host.is_empty()).count() < 2 {
             return self.processes();
         }
         let machine = |host: &String| {
@@ -132,9 +165,11 @@ impl Survey {
         let resolved = (&host[..], 0).to_socket_addrs().into_iter().flatten();
         let ips: Vec<String> = resolved.map(|address| address.ip().to_string()).collect();
         let is_meant = |index: &usize| {
-            let line = &self.nodes[*index].line;
+            let Node { line, info, member, .. } = &self.nodes[*index];
+            let ports =
+                [line.address.port.into(), info.number("ringmaster_ingress_port"), member.number("port")];
             (ips.contains(&line.address.host) || line.hostname == host)
-                && port.is_none_or(|it| it == line.address.port)
+                && port.is_none_or(|it| ports.contains(&it.into()))
         };
         let mut processes = self.processes();
         let all = processes.len();
@@ -146,14 +181,6 @@ impl Survey {
             ));
         }
         Ok(processes.into_iter().flat_map(|process| process.nodes).collect())
-    }
-
-    /// The ingress of the process that has all slots, if there is one. It is one server with all databases.
-    pub fn whole_ingress(&self) -> Option<Address> {
-        let first = self.owners().next()?;
-        let is_whole = self.owners().all(|node| node.info.text("run_id") == first.info.text("run_id"));
-        let port = u16::try_from(first.info.number("ringmaster_ingress_port")).ok()?;
-        (is_whole && port != 0).then(|| Address { port, ..first.line.address.clone() })
     }
 }
 
@@ -168,7 +195,7 @@ mod tests {
             line: Line { address: Address { host: host.to_owned(), port }, ..Line::default() },
             silence: run.is_empty().then(String::new),
             info: Info::parse(&format!("run_id:{run}")),
-            view: Vec::new(),
+            ..Node::default()
         };
         Survey::new(nodes.iter().map(node).collect())
     }

@@ -1,5 +1,6 @@
 //! The connections to a cluster, and asking all of its nodes at once.
 
+mod layout;
 mod machines;
 mod node;
 mod zones;
@@ -11,8 +12,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use client::{Admin, Login, Tls, TlsOptions, Value};
+pub use layout::{Layout, Links};
 pub use machines::{Group, Survey};
-pub use node::{Address, Info, Line, Node, parse_slots};
+pub use node::{Address, Info, Line, Node, is_loopback, parse_slots};
 
 use crate::Result;
 use crate::cli::Server;
@@ -37,6 +39,8 @@ pub struct Session {
     idle: Mutex<BTreeMap<Address, Admin>>,
     /// How long to wait without progress.
     pub patience: Duration,
+    /// A survey covers only the cores of one member of a group.
+    pub ignores_group: bool,
 }
 
 /// Applies `work` to all `items`, several at a time.
@@ -52,6 +56,10 @@ pub fn in_parallel<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync)
 impl Session {
     /// Finds a node at the address of the command line.
     pub fn open(server: &Server) -> Result<Session> {
+        Session::open_at(server, &server.host, server.port)
+    }
+
+    pub fn open_at(server: &Server, host: &str, port: u16) -> Result<Session> {
         let options = TlsOptions {
             authorities: server.cacert.as_deref(),
             certificate: server.cert.as_deref(),
@@ -62,16 +70,22 @@ impl Session {
         let tls = server.tls.then(|| Tls::read(options)).transpose()?;
         let login = Login { user: server.user.clone(), password: server.pass.clone(), resp: 2, tls };
         let (entries, names, idle) = Default::default();
-        let mut session =
-            Session { login, entries, names, idle, patience: Duration::from_secs(server.timeout.into()) };
-        session.entries = vec![session.core_at(&server.host, server.port)?.0];
+        let mut session = Session {
+            login,
+            entries,
+            names,
+            idle,
+            ignores_group: false,
+            patience: Duration::from_secs(server.timeout.into()),
+        };
+        session.entries = vec![session.core_at(host, port)?.0];
         Ok(session)
     }
 
     /// The address and the INFO of the core at `port`, or of one behind this ingress port.
     fn core_at(&self, host: &str, port: u16) -> Result<(Address, Info)> {
         let mut address = Address { host: host.to_owned(), port };
-        let info = Info::parse(&self.call(&address, &["INFO", "server"])?.text());
+        let info = Info::parse(&self.call_anew(&address, &["INFO", "server"])?.text());
         let peer = self.with(&address, |admin| Ok(admin.address()))?.ip().to_string();
         self.remember_name(&peer, host);
         address.host = peer;
@@ -95,17 +109,31 @@ impl Session {
     pub fn connect(&self, address: &Address, limit: Duration) -> Result<Admin> {
         let name = self.names.lock().unwrap_or_else(PoisonError::into_inner).get(&address.host).cloned();
         let name = name.unwrap_or_else(|| address.host.clone());
-        let login =
-            Login { tls: self.login.tls.as_ref().map(|tls| tls.for_host(&name)), ..self.login.clone() };
+        let login = Login { tls: self.login.tls.as_ref().map(|tls| tls.for_host(&name)), ..Login::default() };
         let mut failure = String::new();
         // A server may listen on only some addresses of its name.
         for socket in client::resolve_all(&address.host, address.port)? {
             match Admin::connect(socket, &login, limit) {
                 Err(why) if why.starts_with("cannot connect") => failure = why,
-                result => return result,
+                result => return self.log_in(result?),
             }
         }
         Err(failure)
+    }
+
+    fn log_in(&self, mut admin: Admin) -> Result<Admin> {
+        // The ingress of a member of a group would pass the connection on to its master. Other servers lack the command.
+        if let Value::Error(why) = admin.try_call(&["RELAY", "OFF"])?
+            && ["DENIED", "ERR max"].iter().any(|refusal| why.starts_with(refusal))
+        {
+            return Err(format!("{}: {why}", admin.address()));
+        }
+        if let Some(password) = &self.login.password {
+            admin.call(&Vec::from_iter(
+                [Some("AUTH"), self.login.user.as_deref(), Some(password)].into_iter().flatten(),
+            ))?;
+        }
+        Ok(admin)
     }
 
     /// Runs `work` on a connection that is kept for the next call, unless it fails.
@@ -131,14 +159,28 @@ impl Session {
         }
     }
 
+    /// Tries twice if a connection was kept, because its process may have ended since.
+    fn call_anew(&self, address: &Address, words: &[&str]) -> Result<Value> {
+        let is_kept = self.idle.lock().unwrap_or_else(PoisonError::into_inner).contains_key(address);
+        match self.call(address, words) {
+            Err(why) if is_kept && !why.contains("timed out") => self.call(address, words),
+            result => result,
+        }
+    }
+
+    /// The value of a directive.
+    pub fn setting(&self, address: &Address, name: &str) -> Option<String> {
+        Some(self.call(address, &["CONFIG", "GET", name]).ok()?.items().get(1)?.text())
+    }
+
+    pub fn subscribers(&self, address: &Address, channel: &str) -> Result<i64> {
+        Ok(self.call(address, &["PUBSUB", "NUMSUB", channel])?.items().get(1).map_or(0, Value::integer))
+    }
+
     /// Asks the node at `address` about itself.
     fn ask(&self, address: &Address) -> Result<Node> {
         let text = |words| self.call(address, words).map(|reply| reply.text());
-        // The connection may be one to a process that has ended since.
-        let nodes = text(&["CLUSTER", "NODES"]).or_else(|why| match why.contains("timed out") {
-            true => Err(why),
-            false => text(&["CLUSTER", "NODES"]),
-        })?;
+        let nodes = self.call_anew(address, &["CLUSTER", "NODES"])?.text();
         let info = Info::parse(&(text(&["INFO", "default", "health"])? + &text(&["CLUSTER", "INFO"])?));
         let mut view = Line::parse_all(&nodes);
         let own =
@@ -150,7 +192,13 @@ impl Session {
             view.iter_mut().filter(is_here).for_each(|line| line.address.host.clone_from(&address.host));
         }
         view.iter().for_each(|line| self.remember_name(&line.address.host, &line.hostname));
-        Ok(Node { line: view[own].clone(), silence: None, info, view })
+        Ok(Node {
+            line: view[own].clone(),
+            info,
+            view,
+            announces_loopback: is_loopback(&own_host),
+            ..Node::default()
+        })
     }
 
     /// Asks the node of this `line`, which another node has listed.
@@ -177,6 +225,12 @@ impl Session {
         let mut answers = self.entries.iter().map(|entry| self.ask(entry));
         let first = answers.next().expect("there is an entry");
         let entry = first.or_else(|why| answers.find_map(std::result::Result::ok).ok_or(why))?;
+        if entry.is_in_group() && !self.ignores_group {
+            let survey = self.survey_group(&entry);
+            let members = survey.owners().take(1).chain(survey.first_cores()).filter(|it| it.answers());
+            self.entries = members.chain([&entry]).map(|it| it.line.address.clone()).collect();
+            return Ok(survey);
+        }
         let mut nodes: BTreeMap<String, Node> = BTreeMap::new();
         let mut unasked = entry.view;
         while !unasked.is_empty() {
@@ -198,7 +252,11 @@ impl Session {
     /// Asks all cores of the process at `HOST` or `HOST:PORT`, which need not be in the cluster.
     pub fn process_at(&self, machine: &str, default_port: u16) -> Result<Vec<Node>> {
         let (host, port) = Address::split(machine)?;
-        let (address, info) = self.core_at(&host, port.unwrap_or(default_port))?;
+        self.cores_at(&Address { host, port: port.unwrap_or(default_port) })
+    }
+
+    fn cores_at(&self, address: &Address) -> Result<Vec<Node>> {
+        let (address, info) = self.core_at(&address.host, address.port)?;
         let first = u64::from(address.port).saturating_sub(info.number("ringmaster_core"));
         let ports = (first..).take(info.number("ringmaster_cores").max(1) as usize);
         ports.map(|port| self.ask(&Address { port: port as u16, ..address.clone() })).collect()

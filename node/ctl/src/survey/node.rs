@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::net::IpAddr;
 
 use base::Slot;
 use cluster::SlotSet;
@@ -33,6 +34,10 @@ impl fmt::Display for Address {
             host => write!(f, "{host}:{}", self.port),
         }
     }
+}
+
+pub fn is_loopback(host: &str) -> bool {
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 /// A line of CLUSTER NODES.
@@ -96,10 +101,49 @@ pub fn parse_slots<'a>(words: impl Iterator<Item = &'a str>) -> Option<SlotSet> 
 #[derive(Debug, Clone, Default)]
 pub struct Info(BTreeMap<String, String>);
 
+impl<T: Into<String>> FromIterator<(T, T)> for Info {
+    fn from_iter<I: IntoIterator<Item = (T, T)>>(fields: I) -> Info {
+        Info(fields.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+    }
+}
+
 impl Info {
     pub fn parse(text: &str) -> Info {
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        Info(fields.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+        text.lines().filter_map(|line| line.split_once(':')).collect()
+    }
+
+    /// Parses a list of `name=value`.
+    pub fn of_pairs(text: &str, separator: char) -> Info {
+        text.split(separator).filter_map(|pair| pair.split_once('=')).collect()
+    }
+
+    /// The values of numbered fields, such as `slave0`.
+    pub fn records(&self, prefix: &str) -> Vec<Info> {
+        let numbered = self.with_prefix(prefix).filter(|(number, _)| number.parse::<u32>().is_ok());
+        numbered.map(|(_, text)| Info::of_pairs(text, ',')).collect()
+    }
+
+    /// The memory that would move with the keys.
+    pub fn data_memory(&self) -> u64 {
+        let others = [
+            "used_memory_startup",
+            "mem_replication_backlog",
+            "mem_clients_normal",
+            "mem_cluster_links",
+            "mem_not_counted_for_evict",
+        ];
+        let bytes =
+            others.iter().fold(self.number("used_memory"), |rest, it| rest.saturating_sub(self.number(it)));
+        if self.keys() > 0 { bytes } else { 0 }
+    }
+
+    /// That of the whole process.
+    pub fn memory_limit(&self) -> u64 {
+        ["maxmemory", "total_system_memory"]
+            .map(|it| self.number(it))
+            .into_iter()
+            .find(|it| *it > 0)
+            .unwrap_or(u64::MAX)
     }
 
     /// Empty if there is no such field.
@@ -134,11 +178,30 @@ pub struct Node {
     pub info: Info,
     /// All nodes as it knows them.
     pub view: Vec<Line>,
+    /// It tells clients such an address, whatever `line` has.
+    pub announces_loopback: bool,
+    /// What a replicated group knows about its process.
+    pub member: Info,
 }
 
 impl Node {
     pub fn answers(&self) -> bool {
         self.silence.is_none()
+    }
+
+    /// Whether it runs, but not for this user or password.
+    pub fn refuses_login(&self) -> bool {
+        let signs = ["AUTH failed", "needs a password", "NOPERM", "DENIED"];
+        self.silence.as_ref().is_some_and(|why| signs.iter().any(|sign| why.contains(sign)))
+    }
+
+    /// Whether both are in one process.
+    pub fn is_beside(&self, other: &Node) -> bool {
+        self.info.text("run_id") == other.info.text("run_id")
+    }
+
+    pub fn is_in_group(&self) -> bool {
+        !self.info.text("group_myid").is_empty()
     }
 
     pub fn has_slots(&self) -> bool {

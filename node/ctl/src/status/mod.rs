@@ -1,33 +1,15 @@
 //! `status`: what is wrong, and the totals of each machine.
-//!
-//! The health checks are those of the servers (INFO health). This file adds only what a server cannot say about itself.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod problems;
 
+use std::collections::BTreeSet;
+
+use problems::{NOTE, Problem, STATES};
 use serde_json::{Value, json};
 
 use crate::Result;
 use crate::console::{counted, is_json, report, some_of, table};
-use crate::survey::{Group, Node, Survey};
-
-/// The names of the exit statuses.
-const STATES: [&str; 3] = ["ok", "warning", "critical"];
-
-/// Advice that does not change the state: its name in JSON, its text, and whether it applies to a node.
-type Note = (&'static str, &'static str, fn(&Node) -> bool);
-
-const NOTES: [Note; 2] = [
-    (
-        "open_bus",
-        "The cluster bus is open to other hosts. Set cluster-secret on all nodes, or use tls-cluster or a firewall",
-        |node| node.info.text("ringmaster_bus_access") == "open",
-    ),
-    (
-        "refused_links",
-        "Cluster bus links have been refused. If a node is unreachable or does not join, compare cluster-secret and see the log",
-        |node| !["", "0"].contains(&node.info.text("ringmaster_bus_refused_links")),
-    ),
-];
+use crate::survey::{Group, Layout, Node, Session, Survey};
 
 /// The totals of a machine: the name in JSON, the column, and the share of a node that answers.
 type Total = (&'static str, &'static str, fn(&Node) -> u64);
@@ -42,48 +24,17 @@ const TOTALS: [Total; 7] = [
     ("commands_per_second", "OPS/S", |node| node.info.number("instantaneous_ops_per_sec")),
 ];
 
-/// A check that fails.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Problem {
-    /// An index into [`STATES`].
-    severity: usize,
-    check: String,
-    text: String,
-}
-
-fn problems_of(node: &Node) -> Vec<Problem> {
-    let problem =
-        |severity, check: &str, text: &str| Problem { severity, check: check.into(), text: text.into() };
-    if node.silence.is_some() {
-        let lost = problem(2, "no_answer", "A master with slots does not answer");
-        return vec![if node.has_slots() { lost } else { problem(1, "no_answer", "A node does not answer") }];
-    }
-    let reported = node.info.with_prefix("health_").filter_map(|(check, value)| {
-        let (severity, text) = value.split_once(',')?;
-        Some(problem(STATES.iter().position(|state| *state == severity)?, check, text))
-    });
-    let mut problems: Vec<Problem> = reported.collect();
-    // Redis, Valkey and earlier versions have no health checks.
-    if problems.is_empty() && node.info.text("cluster_state") != "ok" {
-        problems.push(problem(2, "cluster_down", "The cluster is down"));
-    }
-    problems
-}
-
 /// Prints the status, and returns the exit status.
-pub fn show(survey: &Survey) -> Result<u8> {
+pub fn show(session: &mut Session) -> Result<u8> {
+    let survey = &session.deployment()?;
     let machines = survey.machines();
-    let mut problems: BTreeMap<Problem, BTreeSet<usize>> = BTreeMap::new();
-    for (index, node) in survey.nodes.iter().enumerate() {
-        problems_of(node)
-            .into_iter()
-            .for_each(|problem| _ = problems.entry(problem).or_default().insert(index));
-    }
-    let worst = problems.keys().next_back().map_or(0, |problem| problem.severity);
-    let notes = NOTES.into_iter().filter_map(|(check, text, applies)| {
-        let concerned = machines.iter().filter(|machine| answering(survey, machine).any(applies));
-        let names: Vec<String> = concerned.map(|machine| machine.name.clone()).collect();
-        (!names.is_empty()).then_some((check, text, names))
+    let (notes, problems): (Vec<_>, Vec<_>) =
+        problems::find(session, survey).into_iter().partition(|(it, _)| it.severity == NOTE);
+    let worst = problems.last().map_or(0, |(problem, _)| problem.severity);
+    let notes = notes.into_iter().map(|(Problem { check, text, .. }, nodes)| {
+        let concerned =
+            machines.iter().filter(|machine| machine.nodes.iter().any(|node| nodes.contains(node)));
+        (check, text, Vec::from_iter(concerned.map(|machine| machine.name.clone())))
     });
     if is_json() {
         let problems = problems.iter().rev().map(|(Problem { severity, check, text }, nodes)| {
@@ -95,13 +46,18 @@ pub fn show(survey: &Survey) -> Result<u8> {
             notes.map(|(check, text, names)| json!({ "check": check, "text": text, "machines": names })),
         );
         report("state", STATES[worst]);
+        report("layout", survey.layout.name());
         report("problems", Vec::from_iter(problems));
         report("notes", notes);
         report("machines", machines);
         return Ok(worst as u8);
     }
-    let size = [counted(machines.len(), "machine"), counted(survey.owners().count(), "shard")].join(", ");
-    say!("{}: {size}", STATES[worst].to_uppercase());
+    let layout = match survey.layout {
+        Layout::Single | Layout::Sharded => counted(survey.owners().count(), "shard"),
+        Layout::Sentinel => "a master and its replicas".to_owned(),
+        Layout::Replicated => "a replicated group".to_owned(),
+    };
+    say!("{}: {}, {layout}", STATES[worst].to_uppercase(), counted(machines.len(), "machine"));
     for (Problem { severity, text, .. }, nodes) in problems.iter().rev() {
         let places = |machine: &Group| match machine.nodes.iter().all(|node| nodes.contains(node)) {
             true => vec![machine.name.clone()],
@@ -128,9 +84,12 @@ pub fn show(survey: &Survey) -> Result<u8> {
     rows.extend(
         machines.iter().chain((machines.len() > 1).then_some(&all)).map(|machine| row(survey, machine)),
     );
-    let zones = machines.iter().map(|machine| survey.zone_of(machine));
-    if zones.clone().any(|zone| !zone.is_empty()) {
-        let cells = ["ZONE"].into_iter().chain(zones).chain([""]);
+    let zones = Vec::from_iter(machines.iter().map(|machine| survey.zone_of(machine)));
+    let roles = Vec::from_iter(machines.iter().map(|machine| role(survey, machine).unwrap_or_default()));
+    for (name, cells) in
+        [("ZONE", zones), ("ROLE", roles)].into_iter().filter(|(_, it)| !it.concat().is_empty())
+    {
+        let cells = [name].into_iter().chain(cells).chain([""]);
         rows.iter_mut().zip(cells).for_each(|(row, cell): (&mut Vec<String>, _)| row.push(cell.to_owned()));
     }
     say!("\n{}", table(&rows));
@@ -139,6 +98,15 @@ pub fn show(survey: &Survey) -> Result<u8> {
 
 fn answering<'a>(survey: &'a Survey, machine: &'a Group) -> impl Iterator<Item = &'a Node> {
     machine.nodes.iter().map(|node| &survey.nodes[*node]).filter(|node| node.answers())
+}
+
+/// `None` in the layouts where each core has its own.
+fn role(survey: &Survey, machine: &Group) -> Option<&'static str> {
+    survey.layout.is_by_process().then(|| match survey.nodes[machine.nodes[0]].member.text("role") {
+        "witness" => "witness",
+        _ if survey.nodes[machine.nodes[0]].line.master.is_some() => "replica",
+        _ => "master",
+    })
 }
 
 fn version(node: &Node) -> String {
@@ -175,6 +143,7 @@ fn describe(survey: &Survey, machine: &Group) -> Value {
     };
     let mut object =
         json!({ "name": machine.name, "nodes": machine.nodes.iter().map(node).collect::<Vec<_>>() });
+    object["role"] = role(survey, machine).into();
     object["zone"] = Some(survey.zone_of(machine)).filter(|zone| !zone.is_empty()).into();
     for (name, _, share) in TOTALS {
         object[name] = answering(survey, machine).map(share).sum::<u64>().into();
