@@ -101,6 +101,7 @@ impl Cluster {
         self.slots.given_up = Default::default();
         self.bans.clear();
         if hard {
+            self.seeds.removed.clear();
             self.current_epoch = 0;
             self.last_vote_epoch = 0;
             self.used_epochs = Default::default();

@@ -70,6 +70,7 @@ struct Parsed {
     myself: Option<NodeId>,
     epochs: (u64, u64),
     plan: u64,
+    removed_seeds: Vec<String>,
     in_doubt: SlotSet,
     given_up: SlotSet,
     in_sync: InSync,
@@ -115,6 +116,7 @@ impl Cluster {
         if self.formation.digest != 0 && self.myself().has_role() {
             let _ = write!(text, " formationPlan {}", self.formation.digest);
         }
+        text.extend(self.seeds.removed.iter().map(|address| format!(" removedSeed {address}")));
         let in_doubt: SlotSet = self
             .slots
             .not_claimed
@@ -235,6 +237,10 @@ impl Parsed {
                 "currentepoch" => &mut self.epochs.0,
                 "lastvoteepoch" => &mut self.epochs.1,
                 "formationplan" => &mut self.plan,
+                "removedseed" => {
+                    self.removed_seeds.push(pair[1].to_owned());
+                    continue;
+                }
                 "slotsindoubt" => {
                     self.in_doubt = read_slot_list(pair[1])?;
                     continue;
@@ -373,6 +379,7 @@ impl Parsed {
             cluster.slots.offers.extend(slots.iter().map(|slot| (slot, Offer::stored(from, now))));
         }
         cluster.formation.digest = self.plan;
+        cluster.seeds.removed.extend(self.removed_seeds.iter().cloned());
         cluster.in_sync = self.in_sync;
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;

@@ -3,6 +3,7 @@
 //! The driver looks up host names. A handshake with a node that is known already updates its address, so the same
 //! step joins a new process and finds peers that have moved.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 
 use crate::config::BUS_PORT_OFFSET;
@@ -42,6 +43,22 @@ fn host(text: &str) -> Option<String> {
     (is_name || bare.parse::<Ipv6Addr>().is_ok()).then(|| bare.to_owned())
 }
 
+/// The bus addresses that the seeds have had, as `ip@port`.
+#[derive(Debug, Default)]
+pub(crate) struct SeedAddresses {
+    seen: BTreeSet<String>,
+    /// Those at which a node was forgotten. They are in `nodes.conf`, and are not met again.
+    pub(crate) removed: BTreeSet<String>,
+}
+
+impl SeedAddresses {
+    pub(crate) fn node_removed(&mut self, node: &Node) {
+        if !node.in_handshake() {
+            self.removed.extend(self.seen.take(&format!("{}@{}", node.address.ip, node.address.ports.bus)));
+        }
+    }
+}
+
 impl Cluster {
     /// The nodes of other processes.
     fn peers(&self) -> impl Iterator<Item = &Node> {
@@ -57,10 +74,16 @@ impl Cluster {
         !self.is_ok() || !self.has_peers() || self.peers().any(|n| !n.has_sent_packet || n.is_unreachable())
     }
 
-    /// Meets the node at an address of a seed, unless both know each other.
+    /// Meets the node at an address of a seed, unless both know each other, or a node there was removed.
     pub fn meet_seed(&mut self, ip: IpAddr, (port, bus_port): (u16, u16), now: u64) {
         let ip = ip.to_string();
         let known = self.nodes.iter().find(|(_, n)| n.address.ip == ip && n.address.ports.bus == bus_port);
+        let address = format!("{ip}@{bus_port}");
+        if known.is_none() && self.seeds.removed.contains(&address) {
+            return;
+        }
+        self.seeds.removed.remove(&address);
+        self.seeds.seen.insert(address);
         match known {
             // Only port 0 is refused, and a process without a port has no bus.
             None => drop(self.meet(&ip, port.into(), bus_port.into(), now)),

@@ -29,6 +29,7 @@ use crate::publish::ProcessId;
 use crate::random::Random;
 use crate::restart::Restart;
 use crate::role::Following;
+use crate::seeds::SeedAddresses;
 use crate::siblings::Siblings;
 use crate::slots::Slots;
 use crate::stats::Stats;
@@ -109,6 +110,7 @@ pub struct Cluster {
     /// Set while a replica may have newer data than this master has loaded.
     pub(crate) restart: Option<Restart>,
     pub(crate) formation: Formation,
+    pub(crate) seeds: SeedAddresses,
     pub(crate) role_balance: RoleBalance,
     pub(crate) bans: Bans,
     pub(crate) links: Links,
@@ -175,6 +177,7 @@ impl Cluster {
             made_way_at: 0,
             restart: None,
             formation: Formation::default(),
+            seeds: SeedAddresses::default(),
             role_balance: RoleBalance::default(),
             bans: Bans::default(),
             links: Links::default(),
@@ -327,6 +330,7 @@ impl Cluster {
     /// Removes a node and every reference to it, and closes its links.
     pub(crate) fn remove_node(&mut self, index: NodeIndex) {
         assert!(index != self.me, "a node does not forget itself");
+        self.seeds.node_removed(&self.nodes[index]);
         self.slots.forget(index);
         self.release_slots_of(index);
         for other in self.nodes.indexes() {

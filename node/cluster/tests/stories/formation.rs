@@ -65,3 +65,29 @@ fn a_seed_that_has_restarted_during_the_handshake_is_met_again() {
     net.restart(0);
     finish(&mut net);
 }
+
+#[test]
+fn the_seeds_do_not_bring_back_a_removed_node() {
+    let mut net = Net::new(2);
+    let meet = |net: &mut Net| {
+        for (i, port) in [(0, 7001), (1, 7000)] {
+            net.with(i, |node, now| node.meet_seed(Ipv4Addr::LOCALHOST.into(), (port, port + 10000), now));
+        }
+        net.advance(1000);
+        [0, 1].map(|i| net.nodes[i].nodes().count())
+    };
+    assert_eq!(meet(&mut net), [2, 2]);
+    let id = net.nodes[1].my_id().to_string();
+    net.with(1, |node, now| node.reset(false, false, now).unwrap());
+    net.with(0, |node, now| node.forget(&id, now).unwrap());
+    for i in 0..2 {
+        net.kill(i);
+        net.restart(i);
+    }
+    assert_eq!(meet(&mut net), [1, 1]);
+    net.with(1, |node, now| node.reset(true, false, now).unwrap());
+    assert_eq!(meet(&mut net), [2, 2]);
+    let stored = include_str!("../../../../tests/regression/released/0.3.0/removed-seed.conf");
+    let loaded = Cluster::load(stored, config(0), Random::from_number(1), 0).unwrap();
+    assert!(loaded.nodes_conf().contains("removedSeed 127.0.0.1@17010"));
+}
