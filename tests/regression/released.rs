@@ -304,3 +304,11 @@ fn base_files_that_name_their_cores() {
         assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "base");
     }
 }
+
+/// A replica of the process that was killed. Only the second core has logged the last write.
+#[test]
+fn logs_with_a_replication_offset() {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/offsets", &["--appendonly", "yes"]);
+    let line = "end at offset 174 of the replication ID b4ade93e";
+    wait_until("it finds the offset", || server.log().contains(line));
+}

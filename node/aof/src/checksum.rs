@@ -12,7 +12,7 @@ use std::io::{self, BufRead, Read};
 
 use resp::IntegerText;
 
-const PREFIX: &[u8] = b"#=";
+pub(crate) const PREFIX: &[u8] = b"#=";
 
 /// The line after bytes that have no checksum.
 pub const NO_CHECKSUM: &str = "#NOSUM\r\n";

@@ -7,7 +7,8 @@
 //!
 //! The logs of the cores of one process refer to one another in annotations (`marks`). A start reads these (`scan`,
 //! `history`)
-//! and finds the latest state that all logs have reached together (`recovery`).
+//! and finds the latest state that all logs have reached together (`recovery`). Further annotations tell which
+//! replication offset that is (`stream`).
 //!
 //! Source: the files that Redis 7 and Valkey 8 and 9 write and accept.
 
@@ -21,6 +22,7 @@ mod packed;
 mod reader;
 mod recovery;
 mod scan;
+mod stream;
 mod write;
 
 pub use checksum::{Checksum, NO_CHECKSUM};
@@ -30,4 +32,5 @@ pub use marks::{Anchor, Mark, Relation, write_share};
 pub use reader::{BadFormat, Found, Reader};
 pub use recovery::{Member, Mismatch, Trust, recover};
 pub use scan::{End, Item, check, scan};
+pub use stream::{Digest, LastMark, NO_STREAM_MARK, StreamMark, StreamPoint};
 pub use write::{parse_timestamp, write_timestamp};

@@ -263,6 +263,10 @@ marks! {
     ReplicaParsesOnSeveralCores,
     /// A process that follows a master looks for the owner of each key, because a slot has moved.
     ReplicaFollowsMovingSlot,
+    /// A start continues the stream of the process from the offset in its AOFs.
+    StartFindsStreamOffset,
+    /// It cannot, because an AOF is ahead of the others or behind them.
+    AofsEndAtDifferentOffsets,
     /// A start loads the AOFs from before a full synchronization, because the new ones were not complete.
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.

@@ -29,6 +29,11 @@ impl Id {
         text.iter().all(u8::is_ascii_graphic).then_some(id)
     }
 
+    /// Its characters.
+    pub fn bytes(&self) -> [u8; ID_LEN] {
+        self.0
+    }
+
     /// The ID as text.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).unwrap_or_default()

@@ -307,6 +307,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));
     } else if is_last {
         share_functions(&core).await;
+        storage::restore_position(&core).await;
     }
     if is_last {
         follow::connect_at_start(&core.borrow());

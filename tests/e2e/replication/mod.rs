@@ -6,5 +6,6 @@ mod full_sync;
 mod large;
 mod process;
 mod replica_behaviour;
+mod resume;
 mod sync;
 pub mod writer;

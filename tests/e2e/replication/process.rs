@@ -8,7 +8,7 @@ use kit::{Value, standalone_peer, wait_until};
 
 use crate::one_server::{Server, expect, next, send};
 
-fn follow(replica: &Server, master: u16) {
+pub fn follow(replica: &Server, master: u16) {
     let mut client = replica.client();
     expect(&mut client, &format!("REPLICAOF 127.0.0.1 {master}"), "+OK");
     wait_until("the link is up", || client.info("master_link_status") == "up");

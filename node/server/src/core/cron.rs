@@ -102,6 +102,9 @@ impl Core {
         if !self.loading.is_loading() && is_whole {
             storage::begin_due_aof_rewrite(self);
         }
+        if self.env.index() == 0 {
+            storage::renew_offset(self, self.env.config().replication.repl_backlog_size / 16);
+        }
         tracking::limit_tracking(self);
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);

@@ -16,6 +16,8 @@ pub const AOF: Targets = 1;
 pub const CORE_REPLICAS: Targets = 2;
 pub const PROCESS_REPLICAS: Targets = 4;
 pub const EXPORTS: Targets = 8;
+/// No target, but tells a change of the data from a message.
+pub(super) const CHANGE: Targets = 16;
 
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
 const KEEP_BYTES: usize = 64 * 1024;

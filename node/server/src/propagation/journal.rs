@@ -13,6 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 
+use aof::{Digest, StreamPoint};
 use base::{Slot, key_slot};
 use cluster::SlotSet;
 use replication::{Merge, Ticket, Tie};
@@ -23,7 +24,7 @@ use smallvec::SmallVec;
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::mesh::gates::Gates;
 use crate::process::env::Env;
-use crate::propagation::batch::{DatabaseSpan, EXEC, MULTI, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::batch::{CHANGE, DatabaseSpan, EXEC, MULTI, PROCESS_REPLICAS, PropagationBatch};
 
 /// Takes commands for the stream, and selects the database in which they begin.
 pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
@@ -36,6 +37,8 @@ struct Record {
     runs: Vec<(u64, DatabaseSpan, usize)>,
     /// Its commands need MULTI and EXEC if the transaction has several.
     is_atomic: bool,
+    /// It has more than messages.
+    is_change: bool,
 }
 
 impl Record {
@@ -117,6 +120,12 @@ pub struct Journal {
     /// The number of records that were published, and of those that are known to be in the stream.
     published: u64,
     in_stream: u64,
+    /// The number of changes of this core that the stream has, or is about to get (`aof::stream`).
+    changes: u64,
+    /// The point to which this core has brought the stream, until the AOF takes it.
+    point: Option<StreamPoint>,
+    /// The AOF and the stream do not lead to the same keys.
+    has_diverged: bool,
 }
 
 impl Journal {
@@ -132,6 +141,25 @@ impl Journal {
     /// Notes that the replicas of the process need a full synchronization.
     pub fn break_history(&mut self) {
         self.is_broken = true;
+    }
+
+    /// Notes that keys have changed without the AOF or without the stream, or that a full synchronization has replaced them.
+    pub fn set_diverged(&mut self, has_diverged: bool) {
+        self.has_diverged = has_diverged;
+    }
+
+    pub fn has_diverged(&self) -> bool {
+        self.has_diverged
+    }
+
+    /// Notes a `point` for the AOF, and further `changes` that the stream has there.
+    pub fn note_point(&mut self, changes: u64, point: Option<StreamPoint>) {
+        (self.changes, self.point) = (self.changes + changes, point);
+    }
+
+    /// The number of changes, and the point that was noted since the last call. `None` while some are not counted.
+    pub fn take_point(&mut self) -> Option<(u64, Option<StreamPoint>)> {
+        (!self.has_news() && self.share.runs.is_empty()).then(|| (self.changes, self.point.take()))
     }
 
     /// Notes that a sibling is about to serve its copy of `slots`. Their keys can only be deleted here meanwhile, which
@@ -171,6 +199,7 @@ impl Journal {
             let (tie, mut record) =
                 self.records.pop_if(|last| is_plain(last)).unwrap_or((Tie::None, Record::default()));
             allocator::uncounted(|| record.add_batch(parts, span));
+            record.is_change |= batch.commands_for(CHANGE).next().is_some();
             self.records.push((tie, record));
         });
     }
@@ -178,6 +207,7 @@ impl Journal {
     /// Adds a batch to the share in a transaction.
     pub(super) fn add_to_share(&mut self, batch: &PropagationBatch) {
         let (mut bytes, share) = (Reply::default(), &mut self.share);
+        share.is_change |= batch.commands_for(CHANGE).next().is_some();
         for command in batch.commands_for(PROCESS_REPLICAS) {
             let (before, span) = (bytes.len(), DatabaseSpan { first: command.db, last: command.db });
             batch.copy(command, &mut bytes);
@@ -219,11 +249,19 @@ impl Journal {
     }
 
     /// Publishes the records of this `core`. Calls `wake` with each core whose replies may leave now.
-    pub fn publish(&mut self, all: &Journals, core: u16, feed: Feed<'_>, mut wake: impl FnMut(u16)) {
+    pub fn publish(
+        &mut self,
+        all: &Journals,
+        core: u16,
+        feed: Feed<'_>,
+        digest: &mut Digest,
+        mut wake: impl FnMut(u16),
+    ) {
         let mut merge = all.merge.lock().unwrap_or_else(PoisonError::into_inner);
         let mut emit = |records: &mut [(u16, Record)]| {
             feed_records(records, feed);
-            for (other, _) in records {
+            for (other, record) in records {
+                digest.add(*other, record.is_change.into());
                 let progress = &all.progress[usize::from(*other)];
                 progress.in_stream.fetch_add(1, SeqCst);
                 if progress.is_waiting.swap(false, SeqCst) {
@@ -234,6 +272,7 @@ impl Journal {
         self.published += self.records.len() as u64;
         let mut counted = 0;
         for (tie, record) in self.records.drain(..) {
+            self.changes += u64::from(record.is_change);
             let emit = |records: &mut [_]| counted += allocator::measure_allocation(|| emit(records)).1;
             allocator::uncounted(|| merge.push(core, tie, record, emit));
         }
@@ -285,7 +324,7 @@ mod tests {
         let (mut resp, mut woken) = (String::new(), Vec::new());
         let feed: Feed<'_> =
             &mut |parts, _| resp.extend(parts.iter().map(|part| String::from_utf8_lossy(part.bytes())));
-        journal.publish(all, core, feed, |core| woken.push(core));
+        journal.publish(all, core, feed, &mut Digest::new(2), |core| woken.push(core));
         (Vec::from_iter(resp.lines().filter(|line| !line.starts_with(['*', '$']))).join(" "), woken)
     }
 

@@ -40,7 +40,7 @@ use store::{DbIndex, EntryRef};
 
 use crate::keyspace::{Data, delete_command};
 use crate::process::env::Env;
-use crate::propagation::batch::{AOF, CORE_REPLICAS, EXPORTS, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::batch::{AOF, CHANGE, CORE_REPLICAS, EXPORTS, PROCESS_REPLICAS, PropagationBatch};
 use crate::propagation::journal::Journal;
 
 /// Everything a core needs to propagate its writes.
@@ -140,9 +140,12 @@ impl Propagation {
         if self.journal.is_on() && to.replicas && self.journal.takes(words.clone().map(Segment::bytes)) {
             targets |= PROCESS_REPLICAS;
         }
+        if !(to.aof && to.replicas) {
+            self.journal.set_diverged(true);
+        }
         if targets != 0 {
             self.last_db = db;
-            self.batch.add(db, words, targets, self.step.unwrap_or(0));
+            self.batch.add(db, words, targets | CHANGE, self.step.unwrap_or(0));
         }
     }
 

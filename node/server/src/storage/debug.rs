@@ -47,6 +47,9 @@ pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if save && !core.coordinator.is_held() {
         save_despite_running(core, Scope::Core)?;
     }
+    if !save {
+        core.propagation.journal_mut().set_diverged(true);
+    }
     reload_rdb_file(core, present).map_err(|sentence| {
         warning!("{sentence}");
         NOT_RELOADED

@@ -14,6 +14,7 @@ use crate::storage::aof::load::load_aof;
 use crate::storage::aof::rewrite::{open_aof, request_aof_rewrite};
 use crate::storage::rdb::gather::{gather_slots, wait_for_siblings};
 use crate::storage::rdb::load::read_file;
+use crate::storage::rdb::ownership::foreign_slots;
 use crate::storage::{ExistingKeys, rdb_file};
 
 /// Returns whether it has loaded an AOF that was getting its writes until the end. Ends the process if a file cannot be used.
@@ -36,11 +37,15 @@ pub async fn load_data(core: &RefCell<Core>, source: Source) -> bool {
     wait_for_siblings(core).await;
     core.borrow_mut().aof.note_evidence();
     if reads_aof && (gathered.has_new_keys || gathered.is_adopted) || core.borrow().aof.needs_rewrite() {
+        core.borrow_mut().aof.set_loaded_mark(None);
         rewrite_aof(core).await;
     }
     wait_for_siblings(core).await;
     gathered.leave_out_given_slots(&mut core.borrow_mut());
     let is_outdated = appendonly && core.borrow_mut().aof.check_outdated();
+    if is_outdated || !foreign_slots(&core.borrow()).is_empty() {
+        core.borrow_mut().aof.set_loaded_mark(None);
+    }
     reads_aof && !is_outdated
 }
 

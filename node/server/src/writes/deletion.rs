@@ -50,6 +50,9 @@ pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
     data.effects_mut().reset();
     data.effects_mut().modified(key);
     data.effects_mut().notify(key, Class::Evicted, "evicted");
+    if data.is_imported() {
+        core.propagation.journal_mut().set_diverged(true);
+    }
     core.notify_key_events(None);
     core.propagate_deletion(&[name, key]);
 }

@@ -108,6 +108,7 @@ pub fn populate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             core.data.populate(&core.env, &mut core.watch, &key, &value)
         });
     }
+    core.propagation.journal_mut().set_diverged(true);
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -58,6 +58,7 @@ fn install_part(core: &mut Core, part: StagedPart) -> Result<(), String> {
     let counts = part.install(core)?;
     // That it has no keys must be saved too.
     core.data.add_dirty(counts.loaded + 1);
+    core.propagation.journal_mut().set_diverged(false);
     core.replication.restart_history(&mut core.clients);
     // All keys of a slot are on its owner now.
     if core.cluster.has_open_slots() {

@@ -15,7 +15,7 @@ use crate::ingress::follow::install::{install, not_whole};
 use crate::ingress::follow::{shared, with_cores};
 use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{Connection, Ended, Link, LinkTask, Scope, ack_command};
-use crate::storage::StagedLoad;
+use crate::storage::{StagedLoad, record_applied};
 
 /// Bytes per read and core. All cores are held while the commands of one read run.
 const READ_BYTES: usize = 64 * 1024;
@@ -58,6 +58,8 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
             connection.receive_snapshot(payload, install).await?
         }
     }
+    // Each AOF must name the new replication ID.
+    core.borrow().env.process().wake_cores();
     receive_commands(task, connection).await
 }
 
@@ -107,10 +109,10 @@ async fn change_keys(
             return Some(Err(Ended::Broken("it was closed".to_owned())));
         }
         let outcome = change(core)?;
-        core.replication.change_process(|shared| match outcome {
-            Ok(()) => record(shared),
-            Err(_) => shared.break_history(),
-        });
+        match outcome {
+            Ok(()) => record_applied(core, &record),
+            Err(_) => core.replication.change_process(Shared::break_history),
+        }
         Some(outcome)
     })
     .await

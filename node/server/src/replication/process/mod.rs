@@ -7,6 +7,7 @@
 //! A process that follows a master (`ingress::follow`) writes nothing of its own. It appends what it has applied, so that
 //! its replicas, and the process itself after a promotion, continue the same stream.
 
+mod points;
 pub mod snapshot;
 
 use std::sync::atomic::Ordering::Relaxed;
@@ -113,6 +114,7 @@ impl Failover {
 /// What is changed under the lock.
 pub struct Shared {
     pub(super) stream: Stream,
+    points: points::Points,
     pub(super) source: Option<Source>,
     pub(super) failover: Option<Failover>,
     /// The offset behind the last write. What follows only serves the stream itself.
@@ -131,6 +133,7 @@ pub struct ProcessReplication {
     is_link_up: AtomicBool,
     good_replicas: AtomicU32,
     backlog_memory: AtomicU64,
+    series: AtomicU64,
     /// When a core that had taken writes last became a replica in the cluster; Unix time in ms.
     demotion_ms: AtomicU64,
 }
@@ -151,8 +154,16 @@ impl ProcessReplication {
             is_link_up: AtomicBool::new(false),
             good_replicas: AtomicU32::new(0),
             backlog_memory: AtomicU64::new(0),
+            series: AtomicU64::new(0),
             demotion_ms: AtomicU64::new(0),
-            shared: Mutex::new(Shared { stream, source, failover: None, end_of_writes: 0, waiting_cores }),
+            shared: Mutex::new(Shared {
+                stream,
+                points: points::Points::new(cores),
+                source,
+                failover: None,
+                end_of_writes: 0,
+                waiting_cores,
+            }),
         }
     }
 
@@ -160,6 +171,7 @@ impl ProcessReplication {
     pub fn with<R>(&self, work: impl FnOnce(&mut Shared) -> R) -> R {
         let shared = &mut *self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(shared);
+        self.series.store(shared.point().map_or(0, |point| point.series), Relaxed);
         self.publish(shared);
         result
     }
@@ -326,6 +338,9 @@ impl Shared {
     /// Follows another master, or none. Replicas stay connected until they must learn a new replication ID.
     pub fn set_source(&mut self, source: Option<Source>, now_ms: u64) {
         self.disconnect_master();
+        if source.is_some() {
+            self.undo_promotion();
+        }
         if std::mem::replace(&mut self.source, source).is_some() && self.source.is_none() {
             self.stream.promote(now_ms);
             self.stream.replicas.drop_all();
@@ -366,6 +381,7 @@ impl Shared {
         let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
         self.stream.replicas.drop_all();
         self.stream.restart(History::new(id), offset);
+        self.points.end_series();
         self.stream.db = db;
     }
 
@@ -393,7 +409,11 @@ impl Replication {
         // It is news even if the records wait for a sibling: their replies must not leave while a sender is stuck.
         let core = self.core;
         self.change_process(|shared| {
-            journal.publish(all, core, &mut |parts, span| shared.feed(parts, span), wake)
+            let mut digest = shared.points.digest;
+            journal.publish(all, core, &mut |parts, span| shared.feed(parts, span), &mut digest, wake);
+            if std::mem::replace(&mut shared.points.digest, digest) != digest {
+                journal.note_point(0, shared.point());
+            }
         });
     }
 

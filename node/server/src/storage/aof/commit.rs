@@ -24,6 +24,7 @@ use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::aof::Aof;
 use crate::storage::aof::links::Positions;
+use crate::storage::aof::resume::{mark_offset, renew_offset};
 use crate::storage::aof::writer::Writer;
 
 impl Aof {
@@ -109,6 +110,9 @@ fn publish_progress(core: &mut Core) {
 
 /// When the process ends: notes how far all AOFs have got, so that a start can tell if one was cut short, and syncs.
 pub fn close_aof(core: &mut Core) {
+    core.publish_journal();
+    renew_offset(core, 0);
+    mark_offset(core);
     publish_progress(core);
     let progress = &core.shared.aof_progress;
     // Until the first command, a sibling may still be starting, and lack the run that evidence would confirm.
@@ -126,6 +130,9 @@ fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
     core.aof.debug_delay();
     // During an fsync nothing is written: the bytes would belong to the next fsync anyway.
     let grouped = policy == AppendFsync::Always && core.aof.writer().is_some_and(Writer::is_syncing);
+    if !grouped {
+        mark_offset(core);
+    }
     if !grouped && !core.aof.write() && policy == AppendFsync::Always {
         fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
     }

@@ -15,7 +15,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use ::aof::{End, Found, Mark, Reader};
+use ::aof::{End, Found, LastMark, Mark, Reader};
 use commands::ExpiredKeys;
 use config::reason;
 use recovery::{Tail, size_without_zeros, without_aof};
@@ -49,7 +49,10 @@ pub async fn load_aof(core: &RefCell<Core>) -> Result<(), String> {
     loop {
         let progress = loader.step(&mut core.borrow_mut(), SLICE)?;
         match progress {
-            Progress::Complete => return Ok(()),
+            Progress::Complete => {
+                core.borrow_mut().aof.set_loaded_mark(loader.mark.get());
+                return Ok(());
+            }
             Progress::NeedsInput => {
                 let bytes = loader.read().await?;
                 core.borrow_mut().loading.advance(bytes);
@@ -100,6 +103,7 @@ struct Loader {
     current: Option<OpenFile>,
     started: Instant,
     is_empty: bool,
+    mark: LastMark,
 }
 
 /// The file being read.
@@ -143,6 +147,7 @@ impl Loader {
             current: None,
             started: Instant::now(),
             is_empty: total == 0,
+            mark: LastMark::default(),
         })
     }
 
@@ -166,7 +171,7 @@ impl Loader {
                 return Ok(Progress::Complete);
             }
             let Some(current) = &mut self.current else { continue };
-            match current.run_some(core)? {
+            match current.run_some(core, &mut self.mark)? {
                 Stop::Goes => {}
                 Stop::NeedsInput => return Ok(Progress::NeedsInput),
                 Stop::Ends { is_corrupt } => self.end_file(core, is_corrupt)?,
@@ -202,6 +207,7 @@ impl Loader {
         let file = file.map_err(|e| {
             format!("Fatal error: can't open the append log file {name} for reading: {}", reason(&e))
         })?;
+        self.mark.begin_file();
         self.current = Some(OpenFile {
             name,
             kind,
@@ -228,6 +234,9 @@ impl Loader {
         else {
             return Ok(());
         };
+        if replay.has_failed() {
+            self.mark.distrust();
+        }
         if replay.multi_offset().is_some() {
             warning!("Revert incomplete MULTI/EXEC transaction in AOF file {name}");
         }
@@ -258,7 +267,7 @@ enum Stop {
 
 impl OpenFile {
     /// Runs some commands, or loads a part of the snapshot.
-    fn run_some(&mut self, core: &mut Core) -> Result<Stop, String> {
+    fn run_some(&mut self, core: &mut Core, mark: &mut LastMark) -> Result<Stop, String> {
         let is_at_start = self.offset == 0 && self.start == 0 && self.snapshot.is_none();
         if is_at_start && rdb::load::begins_file(&self.buffer) {
             notice!("Reading RDB base file on AOF loading...");
@@ -274,6 +283,7 @@ impl OpenFile {
                 Ok(Found::Incomplete) if self.ended => return Ok(Stop::Ends { is_corrupt: false }),
                 Ok(Found::Incomplete) => return Ok(Stop::NeedsInput),
                 Ok(Found::Annotation(len)) => {
+                    mark.add_annotation(&rest[..len]);
                     let author = &mut core.aof.author;
                     if let Some(Mark::Run(anchor)) =
                         author.is_none().then(|| Mark::parse(&rest[..len])).flatten()
@@ -283,6 +293,7 @@ impl OpenFile {
                     self.advance(len);
                 }
                 Ok(Found::Command(len)) => {
+                    mark.add_command(len);
                     let words: Vec<&[u8]> = self.reader.words(rest).collect();
                     let at = self.offset + self.start as u64;
                     // The commands of a transaction run at its EXEC.

@@ -7,6 +7,7 @@
 //! - `writer`: the file that commands are appended to.
 //! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
 //! - `links`, `order`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
+//! - `resume`: the replication offset at which the files end.
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
 //! - `rewrite_state`: the state of rewrites, and how a new base file takes its place.
@@ -26,6 +27,7 @@ pub mod progress;
 mod relocation;
 pub(super) mod replacement;
 mod replay;
+pub(super) mod resume;
 pub(super) mod rewrite;
 mod rewrite_state;
 pub(super) mod tail;
@@ -50,6 +52,7 @@ use crate::propagation::batch::{DatabaseSpan, select};
 use crate::storage::aof::files::Folder;
 use crate::storage::aof::links::Links;
 use crate::storage::aof::progress::AofProgress;
+use crate::storage::aof::resume::StreamMarks;
 use crate::storage::aof::rewrite_state::Rewrites;
 use crate::storage::aof::writer::{WriteOutcome, Writer};
 
@@ -87,6 +90,7 @@ pub struct Aof {
     position: u64,
     /// The ties to the AOFs of the siblings, if there are any.
     links: Option<Links>,
+    marks: StreamMarks,
     /// The process acts as one server, so no core takes writes while the AOF of another fails.
     shares_errors: bool,
     /// AOF rewrites.
@@ -121,6 +125,7 @@ impl Aof {
             folder: Folder::new(&env.folder(), &names.appenddirname, &names.appendfilename),
             position: 0,
             links: Links::new(progress, env.index()),
+            marks: StreamMarks::default(),
             shares_errors: env.process().has_ingress(),
             durable: 0,
             hurried: 0,
@@ -283,10 +288,12 @@ impl Aof {
             write_timestamp(&mut line, now_s);
             writer.insert_mark(writer.end_of_buffer(), &line);
         }
+        let start = writer.appended();
         if self.selected.replace(span.last) != Some(span.first) {
             writer.append(&[Segment::Bytes(&select(span.first))]);
         }
         writer.append(parts);
+        self.marks.add_commands(writer.appended() - start);
     }
 
     /// Keeps a start from loading the commands of this iteration without those that the siblings have replied to.

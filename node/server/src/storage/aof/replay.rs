@@ -25,9 +25,15 @@ pub struct Replay {
     db: DbIndex,
     /// An HDEL without a field was already logged.
     has_logged_empty_hdel: bool,
+    has_failed: bool,
 }
 
 impl Replay {
+    /// Whether a command has had an error.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
+    }
+
     /// Offset of the MULTI whose EXEC was not read yet.
     pub fn multi_offset(&self) -> Option<u64> {
         self.transaction.as_ref().map(|(at, _)| *at)
@@ -88,6 +94,7 @@ impl Replay {
         };
         self.reply.clear();
         if let Err(error) = outcome {
+            self.has_failed = true;
             warning!(
                 "== CRITICAL == This server is sending an error to its AOF-loading-client: '{}' after processing the \
                  command '{}'",

@@ -245,6 +245,7 @@ impl Aof {
         }
         self.manifest = manifest;
         self.selected = None;
+        self.marks.begin_file();
         self.links.iter_mut().for_each(Links::begin_file);
         match &mut self.writer {
             Some(writer) => {
