@@ -1,7 +1,7 @@
 //! The numbered databases of one core: a keyspace each.
 //!
 //! One of them is *selected*, and [`Databases`] dereferences to its keyspace. That keyspace is stored in place, so the
-//! other databases do not slow down commands in database 0. A keyspace costs about a megabyte, so it is created
+//! other databases do not slow down commands in database 0. A keyspace is created
 //! when its database is first selected, and an empty one is reused for another database.
 
 use std::collections::BTreeMap;
@@ -31,7 +31,7 @@ pub struct Databases {
     selected: Database,
     selected_index: DbIndex,
     /// The keyspaces by number. The element of the selected database is empty.
-    others: Vec<Option<Database>>,
+    others: Vec<Option<Box<Database>>>,
     /// Flushed keyspaces that snapshots still read.
     flushed: Vec<Database>,
     last_id: u64,
@@ -82,40 +82,50 @@ impl Databases {
 
     #[inline(never)]
     fn select_other(&mut self, db: DbIndex) -> DbIndex {
-        let wanted = self.place(db).take().unwrap_or_else(|| self.empty_database());
+        let mut other = self.place(db).take().unwrap_or_else(|| self.empty_database());
+        mem::swap(&mut self.selected, &mut other);
         let before = mem::replace(&mut self.selected_index, db);
-        *self.place(before) = Some(mem::replace(&mut self.selected, wanted));
+        *self.place(before) = Some(other);
         before
     }
 
-    fn place(&mut self, db: DbIndex) -> &mut Option<Database> {
+    fn place(&mut self, db: DbIndex) -> &mut Option<Box<Database>> {
         let len = self.others.len().max(usize::from(db) + 1);
         self.others.resize_with(len, || None);
         &mut self.others[usize::from(db)]
     }
 
-    fn empty_database(&mut self) -> Database {
+    fn empty_database(&mut self) -> Box<Database> {
         let unused =
             self.others.iter_mut().find_map(|place| place.take_if(|other| other.keys.holds_nothing()));
         self.last_id += 1;
-        let mut keys = unused.unwrap_or_default().keys;
-        keys.hide_slots(&self.hidden);
-        keys.list_changes(Vec::new());
-        Database { id: KeyspaceId(self.last_id), keys }
+        let mut database = unused.unwrap_or_default();
+        database.id = KeyspaceId(self.last_id);
+        database.keys.hide_slots(&self.hidden);
+        database.keys.list_changes(Vec::new());
+        database
+    }
+
+    /// See [`Keyspace::shrink`].
+    pub fn shrink_all(&mut self) {
+        self.shrink();
+        self.others.iter_mut().flatten().for_each(|database| database.keys.shrink());
     }
 
     /// Hides exactly these slots in all databases; see [`Keyspace::hide_slots`].
     pub fn hide_slots(&mut self, slots: impl Iterator<Item = Slot>) {
         self.hidden = SlotSet::new();
         slots.for_each(|slot| self.hidden.set(slot, true));
-        for database in iter::once(&mut self.selected).chain(self.others.iter_mut().flatten()) {
+        for database in
+            iter::once(&mut self.selected).chain(self.others.iter_mut().filter_map(Option::as_deref_mut))
+        {
             database.keys.hide_slots(&self.hidden);
         }
     }
 
     fn numbered(&self) -> impl Iterator<Item = (DbIndex, &Database)> {
         let others = self.others.iter().enumerate();
-        let others = others.filter_map(|(db, place)| Some((db as DbIndex, place.as_ref()?)));
+        let others = others.filter_map(|(db, place)| Some((db as DbIndex, place.as_deref()?)));
         iter::once((self.selected_index, &self.selected)).chain(others)
     }
 
@@ -202,14 +212,14 @@ impl Databases {
     pub fn flush_selected(&mut self) {
         if !self.holds_nothing() {
             let empty = self.empty_database();
-            self.flushed.push(mem::replace(&mut self.selected, empty));
+            self.flushed.push(mem::replace(&mut self.selected, *empty));
         }
     }
 
     /// Empties all databases; see [`Databases::flush_selected`].
     pub fn flush_all(&mut self) {
         self.flush_selected();
-        self.flushed.extend(self.others.drain(..).flatten());
+        self.flushed.extend(self.others.drain(..).flatten().map(|database| *database));
     }
 
     /// Moves the keys of flushed databases to `garbage`.

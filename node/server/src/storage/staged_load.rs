@@ -176,9 +176,11 @@ impl StagedLoad {
                 Event::Key(key) if !self.slot_bytes.is_empty() => Some(key_slot(&key.key)),
                 _ => None,
             };
+            let staying = self.keys.slot_bytes() as isize;
             self.handle_event(env, data, event)?;
             if let Some(slot) = slot {
-                self.slot_bytes[slot.index()] += allocator::held_bytes() - before;
+                let staying = self.keys.slot_bytes() as isize - staying;
+                self.slot_bytes[slot.index()] += allocator::held_bytes() - before - staying;
             }
         }
         Ok(if self.complete { Progress::Complete } else { Progress::More })

@@ -35,13 +35,13 @@ impl Keyspace {
     /// Takes one step, also through hidden slots. Returns false at the end.
     pub fn defragment(&mut self, walk: &mut DefragWalk, mover: &mut Mover) -> bool {
         if let Some((slot, key, cursor)) = walk.unfinished.last_mut() {
-            let entry = self.slots[slot.index()].table.get_mut(key);
+            let entry = self.places.table_mut(*slot).table.get_mut(key);
             *cursor = entry.map_or(0, |mut entry| entry.update(|entry| entry.defragment(*cursor, mover)));
             walk.unfinished.pop_if(|(_, _, cursor)| *cursor == 0);
             return true;
         }
         let from = usize::from(walk.slot);
-        let hidden = self.totals.hidden.as_ref().and_then(|hidden| hidden.totals.keys.next_filled(from));
+        let hidden = self.totals.hidden.as_ref().and_then(|hidden| hidden.totals.keys.filled().next(from));
         let next = self.next_filled_slot(from).into_iter().chain(hidden).min();
         let Some(slot) = next.filter(|slot| walk.last.is_none_or(|last| *slot <= last)) else { return false };
         let each = |entry: &mut Entry, mover: &mut Mover| {
@@ -51,7 +51,7 @@ impl Keyspace {
             *if mover.hits > hits { &mut walk.key_hits } else { &mut walk.key_misses } += 1;
         };
         let cursor = if slot.number() == walk.slot { walk.cursor } else { 0 };
-        walk.cursor = self.slots[slot.index()].table.defragment(cursor, mover, each);
+        walk.cursor = self.places.table_mut(slot).table.defragment(cursor, mover, each);
         walk.slot = slot.number() + u16::from(walk.cursor == 0);
         true
     }

@@ -57,9 +57,10 @@ impl Keyspace {
                 self.sweep = Sweep { slot: slot.index(), cursor: 0, found_field_expiry: false };
                 (self.totals.swept_slot, self.totals.changed_during_sweep) = (slot, false);
             }
-            let slot_table = &mut self.slots[slot.index()];
+            let place = self.places.find(slot);
+            let slot_table = &mut self.places.0[place];
             let mut account =
-                CounterUpdate { slot, counts: &mut slot_table.counts, totals: &mut self.totals };
+                CounterUpdate { slot, place, counts: &mut slot_table.counts, totals: &mut self.totals };
             let mut timed: Vec<Vec<u8>> = Vec::new();
             let mut expired = |entry: &Entry| {
                 let field_at = field_expiry(entry);
@@ -94,8 +95,7 @@ impl Keyspace {
 
     /// The number of hashes with fields that expire. It is estimated if that takes more than `looks` keys to examine.
     pub fn count_hashes_with_expiry(&self, looks: usize) -> usize {
-        let tables =
-            || self.totals.slots_with_field_expiry.iter().map(|slot| &self.slots[slot.index()].table);
+        let tables = || self.totals.slots_with_field_expiry.iter().map(|slot| &self.slot(slot).table);
         let found =
             tables().flat_map(|table| table.iter()).take(looks).filter(|entry| field_expiry(entry).is_some());
         let (found, keys) = (found.count(), tables().map(|table| table.len()).sum::<usize>());

@@ -2,13 +2,14 @@
 //!
 //! Choosing a uniformly random key needs the slot that contains a given rank. Adding up 16384 counters each time is too
 //! slow, and maintaining prefix sums makes every insertion slow. A Fenwick tree (Fenwick, "A New Data Structure for
-//! Cumulative Frequency Tables", 1994) needs 14 steps for either.
+//! Cumulative Frequency Tables", 1994) needs at most 14 steps for either.
 
-use base::{SLOT_COUNT, Slot};
+use base::Slot;
 
 use super::slot_set::SlotSet;
 
-/// A counter per slot. Node `i` (from 1) holds the sum of the `lowest_bit(i)` slots that end with slot `i - 1`.
+/// A counter for the slot at each place of the keyspace. Node `i` holds the sum of the `lowest_bit(i + 1)` places that end
+/// with place `i`.
 pub(super) struct Fenwick {
     nodes: Box<[u64]>,
     total: u64,
@@ -16,11 +17,15 @@ pub(super) struct Fenwick {
     filled: SlotSet,
 }
 
-const _: () = assert!(SLOT_COUNT.is_power_of_two());
-
 impl Fenwick {
-    pub(super) fn new() -> Fenwick {
-        Fenwick { nodes: vec![0; SLOT_COUNT + 1].into_boxed_slice(), total: 0, filled: SlotSet::new() }
+    /// `places` is a power of two.
+    pub(super) fn new(places: usize) -> Fenwick {
+        Fenwick { nodes: vec![0; places].into_boxed_slice(), total: 0, filled: SlotSet::new() }
+    }
+
+    /// Sets the counts to 0, for another number of places. The caller adds them again, so the same slots stay filled.
+    pub(super) fn clear(&mut self, places: usize) {
+        *self = Fenwick { filled: std::mem::take(&mut self.filled), ..Fenwick::new(places) };
     }
 
     #[inline]
@@ -28,75 +33,77 @@ impl Fenwick {
         self.total
     }
 
-    /// Adds `delta`, which may be negative, to the count of `slot`.
+    /// Adds `delta`, which may be negative, to the count of `slot`, which is at `place`.
     #[inline]
-    pub(super) fn add(&mut self, slot: Slot, delta: i64) {
+    pub(super) fn add(&mut self, slot: Slot, place: usize, delta: i64) {
         self.total = self.total.wrapping_add_signed(delta);
-        let mut node = slot.index() + 1;
-        while node <= SLOT_COUNT {
-            self.nodes[node] = self.nodes[node].wrapping_add_signed(delta);
-            node += node & node.wrapping_neg();
+        let mut node = place;
+        while let Some(sum) = self.nodes.get_mut(node) {
+            *sum = sum.wrapping_add_signed(delta);
+            node |= node + 1;
         }
-        self.filled.set(slot, delta > 0 || self.count(slot) > 0);
+        self.filled.set(slot, delta > 0 || self.count(place) > 0);
     }
 
-    /// The count of `slot`: its node without the nodes of the slots before it that it includes.
-    fn count(&self, slot: Slot) -> u64 {
-        let node = slot.index() + 1;
-        (0..node.trailing_zeros()).fold(self.nodes[node], |count, bit| count - self.nodes[node - (1 << bit)])
+    /// The count at `place`: its node without the nodes of the places before it that it includes.
+    pub(super) fn count(&self, place: usize) -> u64 {
+        (0..place.trailing_ones())
+            .fold(self.nodes[place], |count, bit| count - self.nodes[place - (1 << bit)])
     }
 
-    /// The slot that contains the key with this rank (from 0), or `None` if there are fewer keys.
-    pub(super) fn slot_of(&self, rank: u64) -> Option<Slot> {
-        let (mut node, mut left, mut step) = (0, rank, SLOT_COUNT);
+    /// The place that contains the key with this rank (from 0), or `None` if there are fewer keys.
+    pub(super) fn place_of(&self, rank: u64) -> Option<usize> {
+        let (mut place, mut left, mut step) = (0, rank, self.nodes.len() / 2);
         while step > 0 {
-            let next = node + step;
-            if next <= SLOT_COUNT && self.nodes[next] <= left {
-                left -= self.nodes[next];
-                node = next;
+            if let Some(rest) = left.checked_sub(self.nodes[place + step - 1]) {
+                (left, place) = (rest, place + step);
             }
             step /= 2;
         }
-        Slot::new(node as u16)
+        (rank < self.total).then_some(place)
     }
 
-    /// The first slot at or after number `from` that has keys.
-    pub(super) fn next_filled(&self, from: usize) -> Option<Slot> {
-        self.filled.next(from)
+    /// The slots that have keys.
+    pub(super) fn filled(&self) -> &SlotSet {
+        &self.filled
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of_val(&*self.nodes) + self.filled.memory_bytes()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use base::Random;
+    use base::{Random, SLOT_COUNT};
 
     use super::*;
 
     #[test]
     fn agrees_with_plain_counters() {
         let mut random = Random::new(1);
-        let (mut tree, mut counts) = (Fenwick::new(), vec![0u64; SLOT_COUNT]);
-        assert_eq!((tree.slot_of(0), tree.next_filled(0)), (None, None));
+        let (mut tree, mut counts) = (Fenwick::new(SLOT_COUNT), vec![0u64; SLOT_COUNT]);
+        assert_eq!((tree.place_of(0), tree.filled().next(0)), (None, None));
         for _ in 0..3_000 {
             // Half of the changes are in few slots, so that some become empty again.
             let slots = [SLOT_COUNT as u64, 1000][random.below(2) as usize];
             let slot = Slot::new(random.below(slots) as u16).unwrap();
             let delta =
                 if counts[slot.index()] > 0 && random.below(2) == 0 { -1 } else { random.below(4) as i64 };
-            tree.add(slot, delta);
+            tree.add(slot, slot.index(), delta);
             counts[slot.index()] = counts[slot.index()].wrapping_add_signed(delta);
         }
-        tree.add(Slot::new(16383).unwrap(), 2);
+        tree.add(Slot::new(16383).unwrap(), 16383, 2);
         counts[16383] += 2;
         let mut rank = 0;
         for (number, &count) in counts.iter().enumerate() {
             let next = counts[number..].iter().position(|&c| c > 0).map(|ahead| number + ahead);
-            assert_eq!(tree.next_filled(number).map(Slot::index), next);
+            assert_eq!(tree.filled().next(number).map(Slot::index), next);
             for _ in 0..count {
-                assert_eq!(tree.slot_of(rank).map(Slot::index), Some(number));
+                assert_eq!(tree.place_of(rank), Some(number));
                 rank += 1;
             }
         }
-        assert_eq!((tree.total(), tree.slot_of(rank), tree.next_filled(SLOT_COUNT)), (rank, None, None));
+        assert_eq!((tree.total(), tree.place_of(rank), tree.filled().next(SLOT_COUNT)), (rank, None, None));
     }
 }

@@ -1,7 +1,8 @@
 //! The keys of one database of a core: a hash table per slot.
 //!
 //! With one large table, every operation on a slot (COUNTKEYSINSLOT, moving or flushing a slot) would have to
-//! scan all keys or need a second index. With 16384 small tables, a slot moves between cores as one table.
+//! scan all keys or need a second index. With small tables, a slot moves between cores as one table. Only slots
+//! with keys have one; see `places`.
 //! Total counts and uniformly random keys need sums over all slots; `fenwick` keeps them.
 //!
 //! This module does not hide expired keys: lookups still find them. The caller knows the time and decides
@@ -13,6 +14,7 @@ mod expire;
 mod fenwick;
 mod garbage;
 mod handle;
+mod places;
 mod slot_set;
 mod slot_table;
 #[cfg(test)]
@@ -20,9 +22,8 @@ mod tests;
 mod walk;
 
 use std::cell::Cell;
-use std::mem;
 
-use base::{SLOT_COUNT, Slot, prefetch};
+use base::{Slot, prefetch};
 
 pub use changes::Changes;
 pub use defrag::DefragWalk;
@@ -36,11 +37,12 @@ use crate::entry::{Entry, EntryRef};
 use crate::table::{Lookup, Prefetch};
 use crate::value::Value;
 use expire::Sweep;
+use places::Places;
 use slot_table::{CounterUpdate, Hidden, Totals};
 
-/// The keys of one database of a core. The tables of other cores' slots are empty.
+/// The keys of one database of a core.
 pub struct Keyspace {
-    slots: Box<[SlotTable]>,
+    places: Places,
     totals: Totals,
     sweep: Sweep,
     /// The number of keys when the cells of all tables were last added up, and their bytes.
@@ -62,7 +64,7 @@ pub enum Stored {
 /// A key that is being prefetched into the CPU caches.
 #[derive(Clone, Copy)]
 pub struct Prefetched {
-    slot: Slot,
+    place: usize,
     hash: u64,
 }
 
@@ -75,10 +77,10 @@ impl Default for Keyspace {
 impl Keyspace {
     /// An empty keyspace.
     pub fn new() -> Keyspace {
-        let slots = Slot::all().map(|_| SlotTable::default()).collect();
+        let (places, room) = Places::new(0);
         Keyspace {
-            slots,
-            totals: Totals::new(),
+            totals: Totals { room, ..Totals::new(places.0.len()) },
+            places,
             sweep: Sweep::default(),
             counted: Cell::default(),
             ttl_estimate: Cell::default(),
@@ -108,7 +110,8 @@ impl Keyspace {
         let changed: Vec<Slot> = slots.iter().filter(|slot| !self.totals.hides(*slot)).chain(shown).collect();
         for slot in changed {
             let table = (self.slot_len(slot) > 0).then(|| self.take_slot(slot));
-            let none = || Box::new(Hidden { slots: SlotSet::new(), totals: Totals::new() });
+            let none =
+                || Box::new(Hidden { slots: SlotSet::new(), totals: Totals::new(self.places.0.len()) });
             self.totals.hidden.get_or_insert_with(none).slots.set(slot, slots.contains(slot));
             if let Some(table) = table {
                 self.put_slot(slot, table);
@@ -139,17 +142,18 @@ impl Keyspace {
 
     /// Number of keys in `slot`.
     pub fn slot_len(&self, slot: Slot) -> usize {
-        self.slots[slot.index()].len()
+        self.slot(slot).len()
     }
 
     /// Number of keys in `slot` that have an expiry.
     pub fn slot_expires(&self, slot: Slot) -> usize {
-        self.slots[slot.index()].expires()
+        self.slot(slot).expires()
     }
 
     /// The table and counters of a slot.
+    #[inline(always)]
     pub fn slot(&self, slot: Slot) -> &SlotTable {
-        &self.slots[slot.index()]
+        &self.places.0[self.places.find(slot)]
     }
 
     /// Whether any hash may have fields that expire, also in a hidden slot.
@@ -165,7 +169,7 @@ impl Keyspace {
             let cells = self.filled_slots().map(|slot| self.slot(slot).table.memory_bytes()).sum();
             self.counted.set((self.len(), cells));
         }
-        self.counted.get().1 + SLOT_COUNT * (mem::size_of::<SlotTable>() + mem::size_of::<u64>())
+        self.counted.get().1 + self.slot_bytes()
     }
 
     /// First of three steps that overlap the cache misses of a batch of commands. Call it for each slot, then
@@ -173,26 +177,27 @@ impl Keyspace {
     /// execute the commands.
     #[inline]
     pub fn prefetch_slot(&self, slot: Slot) {
-        prefetch::read(&self.slots[slot.index()]);
+        prefetch::read(&self.places.0[self.places.home(slot)]);
     }
 
     /// Second step; see [`Keyspace::prefetch_slot`].
     #[inline]
     pub fn prefetch(&self, slot: Slot, key: &[u8]) -> Prefetched {
-        Prefetched { slot, hash: self.slots[slot.index()].table.load_cells(key) }
+        let place = self.places.find(slot);
+        Prefetched { place, hash: self.places.0[place].table.load_cells(key) }
     }
 
     /// Third step; see [`Keyspace::prefetch_slot`]. Returns the entry that the key probably has, for
     /// [`EntryRef::prefetch_value`].
     #[inline]
     pub fn prefetch_entry(&self, key: Prefetched) -> Option<EntryRef<'_>> {
-        self.slots[key.slot.index()].table.prefetch_likely(key.hash).map(EntryRef::from)
+        self.places.0.get(key.place)?.table.prefetch_likely(key.hash).map(EntryRef::from)
     }
 
     /// The key's entry, even if it has expired.
     #[inline]
     pub fn get(&self, slot: Slot, key: &[u8]) -> Option<EntryRef<'_>> {
-        self.slots[slot.index()].table.get(key).map(EntryRef::from)
+        self.slot(slot).table.get(key).map(EntryRef::from)
     }
 
     /// The key's entry for modification, even if it has expired.
@@ -207,8 +212,10 @@ impl Keyspace {
     /// The key's entry, or a place to insert one, with a single search.
     #[inline(always)]
     pub fn lookup(&mut self, slot: Slot, key: &[u8]) -> KeyLookup<'_> {
-        let SlotTable { table, counts } = &mut self.slots[slot.index()];
-        let account = CounterUpdate { slot, counts, totals: &mut self.totals };
+        self.make_room();
+        let place = self.places.find(slot);
+        let SlotTable { table, counts } = &mut self.places.0[place];
+        let account = CounterUpdate { slot, place, counts, totals: &mut self.totals };
         match table.lookup(key) {
             Lookup::Found(entry) => KeyLookup::Found(EntryMut { entry, account }),
             Lookup::Vacant(vacancy) => KeyLookup::Vacant(KeyVacancy { vacancy, account }),
@@ -263,17 +270,19 @@ impl Keyspace {
         self.swap_slot(slot, table)
     }
 
-    fn swap_slot(&mut self, slot: Slot, new: SlotTable) -> SlotTable {
-        if let Some(list) = &mut self.totals.change_list
-            && new.len() + self.slots[slot.index()].len() > 0
-        {
+    fn swap_slot(&mut self, slot: Slot, mut table: SlotTable) -> SlotTable {
+        if table.is_empty() && self.slot_len(slot) == 0 {
+            self.totals.of(slot).slots_with_field_expiry.set(slot, false);
+            return SlotTable::default();
+        }
+        if let Some(list) = &mut self.totals.change_list {
             list.changes.slots.insert(slot);
         }
-        let totals = self.totals.of(slot);
-        let mut old = mem::replace(&mut self.slots[slot.index()], new);
+        self.exchange_uncounted(slot, &mut table);
+        let (totals, place) = (self.totals.of(slot), self.places.find(slot));
+        let (mut old, new) = (table, &self.places.0[place]);
         old.counts.had_field_expiry = totals.slots_with_field_expiry.contains(slot);
-        let new = &self.slots[slot.index()];
-        totals.keys.add(slot, new.len() as i64 - old.len() as i64);
+        totals.keys.add(slot, place, new.len() as i64 - old.len() as i64);
         totals.expires = totals.expires + new.expires() - old.expires();
         totals.bytes = totals.bytes + new.bytes() - old.bytes();
         totals.expiring.set(slot, new.expires() > 0);
@@ -282,14 +291,8 @@ impl Keyspace {
         old
     }
 
-    /// Exchanges the table of a slot and leaves the totals alone. The caller must exchange them back before either
-    /// changes.
-    pub fn exchange_uncounted(&mut self, slot: Slot, table: &mut SlotTable) {
-        mem::swap(&mut self.slots[slot.index()], table);
-    }
-
-    /// The tables of all slots, to free them in slices.
+    /// All tables, in no particular order, to free them in slices.
     pub fn into_tables(self) -> impl Iterator<Item = SlotTable> {
-        self.slots.into_iter()
+        self.places.0.into_iter()
     }
 }

@@ -4,6 +4,7 @@ use base::Slot;
 
 use super::changes::ChangeList;
 use super::fenwick::Fenwick;
+use super::places::Room;
 use super::slot_set::SlotSet;
 use crate::StrRef;
 use crate::entry::{Entry, EntryRef};
@@ -18,12 +19,17 @@ pub struct SlotTable {
     pub(super) counts: Counts,
 }
 
+// A lookup reads one cache line of the array of tables.
+const _: () = assert!(size_of::<SlotTable>() == 32);
+
 /// Counters of one slot.
 #[derive(Default, Clone, Copy)]
 pub(super) struct Counts {
     pub(super) expires: u32,
     /// Set when the table leaves a keyspace: whether it may have hashes with expiring fields.
     pub(super) had_field_expiry: bool,
+    /// Tells which slot has this place of the keyspace; see `places`.
+    pub(super) holder: u16,
     pub(super) bytes: usize,
 }
 
@@ -94,6 +100,8 @@ pub(super) struct Totals {
     pub(super) hidden: Option<Box<Hidden>>,
     /// It is about hidden slots too.
     pub(super) change_list: Option<Box<ChangeList>>,
+    /// So is this.
+    pub(super) room: Room,
 }
 
 /// The earliest expiry time of the fields of a hash, if any field expires.
@@ -102,9 +110,9 @@ pub(super) fn field_expiry(entry: &Entry) -> Option<u64> {
 }
 
 impl Totals {
-    pub(super) fn new() -> Totals {
+    pub(super) fn new(places: usize) -> Totals {
         Totals {
-            keys: Fenwick::new(),
+            keys: Fenwick::new(places),
             expiring: SlotSet::new(),
             slots_with_field_expiry: SlotSet::new(),
             expires: 0,
@@ -113,7 +121,18 @@ impl Totals {
             changed_during_sweep: false,
             hidden: None,
             change_list: None,
+            room: Room::default(),
         }
+    }
+
+    /// Forgets the numbers of keys, also those of hidden slots, so that they can be added again for so many `places`.
+    pub(super) fn clear_key_counts(&mut self, places: usize) {
+        self.keys.clear(places);
+        self.hidden.iter_mut().for_each(|hidden| hidden.totals.clear_key_counts(places));
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        self.keys.memory_bytes() + self.expiring.memory_bytes() + self.slots_with_field_expiry.memory_bytes()
     }
 
     #[inline]
@@ -137,6 +156,7 @@ impl Totals {
 /// The counters that a change in one slot updates.
 pub(super) struct CounterUpdate<'a> {
     pub(super) slot: Slot,
+    pub(super) place: usize,
     pub(super) counts: &'a mut Counts,
     pub(super) totals: &'a mut Totals,
 }
@@ -176,6 +196,7 @@ impl CounterUpdate<'_> {
     }
 
     pub(super) fn added(&mut self, entry: EntryStats) {
+        self.totals.room.take(&mut self.counts.holder, self.slot);
         self.count_keys(1);
         self.count_in(entry);
     }
@@ -196,7 +217,7 @@ impl CounterUpdate<'_> {
     #[inline]
     fn count_keys(&mut self, delta: i64) {
         let totals = self.totals.of(self.slot);
-        totals.keys.add(self.slot, delta);
+        totals.keys.add(self.slot, self.place, delta);
         totals.note_change(self.slot);
     }
 

@@ -47,35 +47,30 @@ impl Keyspace {
 
     /// Like [`Keyspace::scan`], for the keys of one slot. The cursors are not interchangeable.
     pub fn scan_slot(&self, slot: Slot, cursor: Cursor, emit: &mut impl FnMut(&Entry)) -> Cursor {
-        self.slots[slot.index()].table.scan(cursor, emit)
+        self.slot(slot).table.scan(cursor, emit)
     }
 
     /// Iterates over the keys of a slot in steps, each key exactly once; see
     /// [`Table::walk`](crate::table::Table::walk).
     pub fn walk_slot(&self, slot: Slot, from: u64, emit: &mut impl FnMut(&Entry)) -> Option<u64> {
-        self.slots[slot.index()].table.walk(from, emit)
+        self.slot(slot).table.walk(from, emit)
     }
 
     /// The first slot at or after number `from` (0 to 16384) that has keys.
     pub fn next_filled_slot(&self, from: usize) -> Option<Slot> {
-        self.totals.keys.next_filled(from)
+        self.totals.keys.filled().next(from)
     }
 
     /// The slots that have keys, in no particular order. Hidden slots are among them.
     pub fn slots_with_keys(&self) -> impl Iterator<Item = Slot> {
         let hidden = self.totals.hidden.as_ref().map(|hidden| &hidden.totals);
-        [&self.totals].into_iter().chain(hidden).flat_map(|totals| {
-            std::iter::successors(totals.keys.next_filled(0), |slot| {
-                totals.keys.next_filled(slot.index() + 1)
-            })
-        })
+        [&self.totals].into_iter().chain(hidden).flat_map(|totals| totals.keys.filled().iter())
     }
 
     /// A uniformly random key. `random` returns 64 random bits per call.
     pub fn random_key(&self, random: &mut impl FnMut() -> u64) -> Option<(Slot, EntryRef<'_>)> {
-        let rank = (u128::from(random()) * u128::from(self.totals.keys.total())) >> 64;
-        let slot = self.totals.keys.slot_of(rank as u64)?;
-        let entry = self.slots[slot.index()].table.random(random)?;
+        let slot = self.random_slot(random())?;
+        let entry = self.slot(slot).table.random(random)?;
         Some((slot, entry.into()))
     }
 
@@ -89,14 +84,13 @@ impl Keyspace {
             }
         }
         // A slot with many keys is picked more often.
-        let rank = (u128::from(random()) * u128::from(self.totals.keys.total())) >> 64;
-        let slot = match self.totals.keys.slot_of(rank as u64)? {
+        let slot = match self.random_slot(random())? {
             slot if self.totals.expiring.contains(slot) => slot,
             _ => self.totals.expiring.next_around(random() as usize % SLOT_COUNT)?,
         };
         // A marked key may be a hash of which only fields expire. That is rare, so another try finds a
         // suitable key.
-        let table = &self.slots[slot.index()].table;
+        let table = &self.slot(slot).table;
         let mut tries = (0..FAIR_TRIES).filter_map(|_| table.random_marked(random));
         let entry = tries.find(|entry| entry.expire_at().is_some())?;
         Some((slot, entry.into()))
@@ -122,12 +116,12 @@ impl Keyspace {
 
     /// Calls `emit` with up to `max` keys of a slot.
     pub fn keys_in_slot(&self, slot: Slot, max: usize, emit: impl FnMut(EntryRef<'_>)) {
-        self.slots[slot.index()].iter().take(max).for_each(emit);
+        self.slot(slot).iter().take(max).for_each(emit);
     }
 
     /// All keys of all slots.
     pub fn iter(&self) -> impl Iterator<Item = (Slot, EntryRef<'_>)> {
-        self.filled_slots().flat_map(|slot| self.slots[slot.index()].iter().map(move |entry| (slot, entry)))
+        self.filled_slots().flat_map(|slot| self.slot(slot).iter().map(move |entry| (slot, entry)))
     }
 
     /// The slots that have keys, ascending.

@@ -1,6 +1,6 @@
 //! The hash table for the keys of a slot, the fields of a hash and the members of a set or sorted set.
 //!
-//! A core has 16384 tables with about 60 keys each, and a client may put millions of members into one
+//! A million keys make 16384 tables of about 60, and a client may put millions of members into one
 //! collection. General-purpose hash maps fit neither case. They double in size, which leaves half of the
 //! table empty and moves all items in one long pause. They also store data per item that the item's
 //! allocation already contains.
