@@ -254,11 +254,8 @@ fn what_cores_send_each_other_takes_its_memory_along() {
 #[test]
 fn slots_take_their_memory_along() {
     let cores = Cores::new();
-    // The first run of each command below would add a histogram of 24 KB, and a busy machine entries of the slow log.
-    assert_eq!(
-        cores.ingress().line("CONFIG SET latency-tracking no slowlog-log-slower-than -1").text(),
-        "OK"
-    );
+    // A busy machine would add entries to the slow log.
+    assert_eq!(cores.ingress().line("CONFIG SET slowlog-log-slower-than -1").text(), "OK");
     let all_is_freed =
         |core: u16| cores.core(core).line("INFO memory").text().contains("lazyfree_pending_objects:0");
     let load = || {
@@ -270,7 +267,7 @@ fn slots_take_their_memory_along() {
             client.line(&format!("SET text:{i} {}", "x".repeat(5000)));
         }
     };
-    // Buffers and tables of slots stay where they once were needed.
+    // Some buffers stay where they once were needed.
     load();
     cores.ingress().line("FLUSHALL");
     wait_until("all is freed", || all_is_freed(0) && all_is_freed(1));
@@ -286,9 +283,9 @@ fn slots_take_their_memory_along() {
     // After all keys are deleted, both cores must use as much memory as at the start.
     cores.core(1).line("FLUSHALL");
     wait_until("all is freed", || all_is_freed(1));
-    let empty = cores.used();
-    for core in 0..2 {
-        let off = (empty[core] - start[core]).abs();
-        assert!(off < before[core] / 100, "{start:?} became {before:?}, and {empty:?} without keys");
-    }
+    // The first core frees the places of its slots a moment later.
+    wait_until("the cores use as much as at the start", || {
+        let empty = cores.used();
+        (0..2).all(|core| (empty[core] - start[core]).abs() < before[core] / 100)
+    });
 }

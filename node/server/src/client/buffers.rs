@@ -9,6 +9,9 @@ const SPARE_BUFFERS: usize = 64;
 /// Maximum capacity of a spare reply buffer, in bytes.
 const SPARE_BUFFER_MAX: usize = 64 * 1024;
 
+/// The memory of the spare reply buffers that outlast a burst, in bytes.
+const RESTING_BYTES: usize = 64 * 1024;
+
 /// Initial capacity of a reply buffer, in bytes.
 const NEW_BUFFER: usize = 1024;
 
@@ -30,6 +33,16 @@ impl Clients {
     /// Memory of the spare reply buffers, in bytes.
     pub fn spare_memory(&self) -> u64 {
         self.spare_buffers.iter().map(|buffer| buffer.capacity() as u64).sum()
+    }
+
+    /// Frees the spare buffers and queues that only a burst has needed.
+    pub fn free_spare_buffers(&mut self) {
+        let mut bytes = 0;
+        self.spare_buffers.retain(|buffer| {
+            bytes += buffer.capacity();
+            bytes <= RESTING_BYTES
+        });
+        self.spare_queues.shrink();
     }
 
     /// Keeps a reply buffer for reuse, unless it is too large or there are enough.

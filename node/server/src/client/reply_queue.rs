@@ -361,6 +361,11 @@ impl SpareQueues {
         self.0.pop().unwrap_or_default()
     }
 
+    /// Frees all but one.
+    pub fn shrink(&mut self) {
+        self.0.truncate(1);
+    }
+
     /// Keeps a queue for reuse, unless it is too large or there are enough.
     pub fn give(&mut self, queue: Box<ReplyQueue>) {
         if self.0.len() < SpareQueues::KEEP && queue.memory() <= SpareQueues::KEEP_BYTES {

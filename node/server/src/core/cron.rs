@@ -123,7 +123,9 @@ impl Core {
                 limits::close_idle_clients(self);
             }
             self.clients.count_shared_pushes();
-            self.mesh.free_large_buffers();
+            self.clients.free_spare_buffers();
+            self.mesh.shrink();
+            self.data.keys_mut().shrink_all();
             self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {
                 if let Some(since) = self.node.promoted_at() {

@@ -9,12 +9,14 @@
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues that give transactions and pipelines one order on all cores.
 //! - `pulse`: shows which cores may be stuck.
+//! - `queue`: the queue from one core to another.
 //! - `sized_message`: keeps the memory count of each core right.
 //! - `waker`: wakes up a core that sleeps.
 
 pub mod frame;
 pub mod gates;
 mod pulse;
+mod queue;
 pub mod sized_message;
 mod waker;
 
@@ -25,18 +27,18 @@ use std::sync::{self, Arc};
 use base::NodeId;
 use base::probe::{self, Mark};
 use resp::Reply;
-use rtrb::{Consumer, Producer, RingBuffer};
 use runtime::allocator;
 use runtime::ring::ClientRing;
 
 use crate::mesh::frame::Header;
 use crate::mesh::gates::{Gates, Pieces, Refusal};
 use crate::mesh::pulse::{Pulse, Pulses};
+use crate::mesh::queue::{Receiver, Sender};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
 use crate::process::session::SessionId;
 
-/// Capacity of a queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
+/// Capacity of a busy queue, in messages. Further messages stay in the sender's backlog. With many cores the queues are shorter,
 /// because there is one for each pair.
 fn queue_len(cores: usize) -> usize {
     probe::limit((2048 / cores).clamp(32, 256), 2)
@@ -83,8 +85,8 @@ pub trait Payload {
 type Stamped<M> = (SizedMessage<M>, u64);
 
 struct PeerQueue<M> {
-    sender: Producer<Stamped<M>>,
-    receiver: Consumer<Stamped<M>>,
+    sender: Sender<Stamped<M>>,
+    receiver: Receiver<Stamped<M>>,
     waker: Arc<CoreWaker>,
     /// Request frames of this event loop iteration.
     requests: Vec<u8>,
@@ -132,13 +134,13 @@ pub struct Mesh<M> {
 /// Creates the connected meshes of all cores, in the order of their numbers.
 pub fn connect_cores<M: Payload>(cores: usize) -> Vec<Mesh<M>> {
     let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();
-    let mut senders: Vec<Vec<Option<Producer<Stamped<M>>>>> = Vec::new();
-    let mut receivers: Vec<Vec<Option<Consumer<Stamped<M>>>>> =
+    let mut senders: Vec<Vec<Option<Sender<Stamped<M>>>>> = Vec::new();
+    let mut receivers: Vec<Vec<Option<Receiver<Stamped<M>>>>> =
         (0..cores).map(|_| (0..cores).map(|_| None).collect()).collect();
     for from in 0..cores {
         let mut row = Vec::new();
         for (to, receivers) in receivers.iter_mut().enumerate() {
-            let (sender, receiver) = RingBuffer::new(if from == to { 0 } else { queue_len(cores) });
+            let (sender, receiver) = queue::new(queue_len(cores));
             row.push((from != to).then_some(sender));
             receivers[from] = (from != to).then_some(receiver);
         }
@@ -159,8 +161,8 @@ pub fn connect_cores<M: Payload>(cores: usize) -> Vec<Mesh<M>> {
 
 impl<M: Payload> PeerQueue<M> {
     fn new(
-        sender: Producer<Stamped<M>>,
-        receiver: Consumer<Stamped<M>>,
+        sender: Sender<Stamped<M>>,
+        receiver: Receiver<Stamped<M>>,
         waker: Arc<CoreWaker>,
     ) -> PeerQueue<M> {
         let (requests, replies) = (Vec::new(), Vec::new());
@@ -185,7 +187,7 @@ impl<M: Payload> PeerQueue<M> {
                     unsent.handovers -= of_handover;
                     self.has_sent = true;
                 }
-                Err(rtrb::PushError::Full((message, _))) => {
+                Err((message, _)) => {
                     probe::mark(Mark::MeshQueueIsFull);
                     self.backlog.push_front(message);
                     break;
@@ -460,7 +462,7 @@ impl<M: Payload> Mesh<M> {
             let first = 1 << self.unread.trailing_zeros();
             for core in cores_in(first, self.cores()) {
                 if let Some((message, pieces)) =
-                    self.peers[core].as_mut().and_then(|peer| peer.receiver.pop().ok())
+                    self.peers[core].as_mut().and_then(|peer| peer.receiver.pop())
                 {
                     self.pieces_seen = self.pieces_seen.max(pieces);
                     return Some((core as u16, message.open()));
@@ -480,8 +482,16 @@ impl<M: Payload> Mesh<M> {
         }
     }
 
-    /// Frees the unused buffers that a burst has enlarged.
-    pub fn free_large_buffers(&mut self) {
+    /// Frees the unused buffers and queues that a burst has enlarged.
+    pub fn shrink(&mut self) {
+        for (core, peer) in self.peers.iter_mut().enumerate() {
+            let Some(peer) = peer.as_mut().filter(|peer| peer.backlog.is_empty()) else { continue };
+            peer.backlog.shrink_to_fit();
+            if peer.sender.shrink() {
+                peer.has_sent = true;
+                self.addressed |= bit_of(core);
+            }
+        }
         let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
         self.spare.retain(|buffer| !is_large(buffer));
         let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);

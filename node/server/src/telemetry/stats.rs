@@ -191,6 +191,7 @@ impl Stats {
     pub fn command(&mut self, command: &CommandRef) -> &mut CommandStats {
         let id = usize::from(command.id);
         if id >= self.commands_by_id.len() {
+            self.commands_by_id.reserve_exact(id + 1 - self.commands_by_id.len());
             self.commands_by_id.resize_with(id + 1, CommandStats::default);
         }
         &mut self.commands_by_id[id]

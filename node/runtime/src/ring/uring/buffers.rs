@@ -3,9 +3,10 @@
 //! A buffer per connection would waste memory on idle connections. Instead, all connections of a core share one ring
 //! of buffers. The kernel takes a buffer when data arrives, and gets it back as soon as the data is parsed. With Linux
 //! 6.12 and newer, the kernel puts many receives into one large buffer (`IOU_PBUF_RING_INC`), so a thousand small
-//! requests use only a few pages. With older kernels, each receive takes its own buffer.
+//! requests use only a few pages. With older kernels, each receive takes its own buffer, so more
+//! of them are added when they run out.
 
-use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
+use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::ptr::NonNull;
@@ -25,10 +26,15 @@ const INCREMENTAL: u16 = 2;
 const SHARED: (u16, usize) = (4, 128 * 1024);
 const SINGLE: (u16, usize) = (256, 8 * 1024);
 
+/// The number of small buffers at first, which take as much memory as the large ones.
+const FIRST_COUNT: u16 = 64;
+
 /// The buffers, and the ring that provides them to the kernel. They must live as long as the client ring.
 pub struct Buffers {
     entries: NonNull<BufRingEntry>,
-    memory: NonNull<u8>,
+    /// The buffers by their IDs.
+    memory: Vec<NonNull<u8>>,
+    /// The number of entries, and so the most buffers.
     count: u16,
     size: usize,
     tail: u16,
@@ -37,19 +43,21 @@ pub struct Buffers {
     offsets: Vec<usize>,
 }
 
+/// The layouts of the ring and of one buffer.
 fn layouts(count: u16, size: usize) -> (Layout, Layout) {
     // The kernel refuses a ring that does not begin a page (io_uring_register_buf_ring(3)). On ARM a page has 4, 16 or
     // 64 KiB.
     // SAFETY: takes a number only.
     let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as usize;
     let ring = Layout::array::<BufRingEntry>(usize::from(count)).and_then(|l| l.align_to(page));
-    let memory = Layout::from_size_align(usize::from(count) * size, page);
+    let memory = Layout::array::<u8>(size);
     (ring.expect("a small constant"), memory.expect("a small constant"))
 }
 
+/// The memory is not touched, so a buffer becomes resident only as far as it is used.
 fn allocate(layout: Layout) -> NonNull<u8> {
     // SAFETY: both layouts have a size above zero.
-    let memory = unsafe { alloc_zeroed(layout) };
+    let memory = unsafe { alloc(layout) };
     NonNull::new(memory).unwrap_or_else(|| handle_alloc_error(layout))
 }
 
@@ -61,16 +69,17 @@ impl Buffers {
     }
 
     fn register_as(ring: &IoUring, (count, size): (u16, usize), flags: u16) -> io::Result<Buffers> {
-        let (ring_layout, memory_layout) = layouts(count, size);
         let mut buffers = Buffers {
-            entries: allocate(ring_layout).cast(),
-            memory: allocate(memory_layout),
+            entries: allocate(layouts(count, size).0).cast(),
+            memory: Vec::new(),
             count,
             size,
             tail: 0,
             incremental: flags == INCREMENTAL,
             offsets: vec![0; usize::from(count)],
         };
+        // SAFETY: so many entries were just allocated.
+        unsafe { buffers.entries.write_bytes(0, usize::from(count)) };
         let address = buffers.entries.as_ptr() as u64;
         Request::new(address, count, GROUP, flags).send(|request| {
             // SAFETY: the entries are `count` zeroed, page-aligned entries that live as long as `Buffers`, which
@@ -80,20 +89,29 @@ impl Buffers {
             };
             if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
         })?;
-        (0..count).for_each(|id| buffers.provide(id));
+        buffers.grow();
         Ok(buffers)
     }
 
+    /// Provides the first buffers, or doubles their number if the ring has room.
+    #[cold]
+    pub fn grow(&mut self) {
+        let old = self.memory.len() as u16;
+        for id in old..(2 * old).max(probe::limit(FIRST_COUNT, 2)).min(self.count) {
+            self.memory.push(allocate(layouts(self.count, self.size).1));
+            self.provide(id);
+        }
+    }
+
     fn base(&self, id: u16) -> *mut u8 {
-        assert!(id < self.count, "the kernel names only buffers it was given");
-        self.memory.as_ptr().wrapping_add(usize::from(id) * self.size)
+        self.memory[usize::from(id)].as_ptr()
     }
 
     /// The data of one receive.
     pub fn bytes(&self, id: u16, len: usize) -> &[u8] {
         let start = self.offsets[usize::from(id)];
         assert!(start + len <= self.size, "the kernel stays inside the buffer");
-        // SAFETY: in bounds by the assert; zeroed at first, so initialised; the kernel wrote these bytes before
+        // SAFETY: in bounds by the assert; the kernel wrote these bytes before
         // the completion and writes them again only after `release`, which takes `&mut self`.
         unsafe { std::slice::from_raw_parts(self.base(id).wrapping_add(start), len) }
     }
@@ -130,11 +148,11 @@ impl Buffers {
 impl Drop for Buffers {
     fn drop(&mut self) {
         let (ring_layout, memory_layout) = layouts(self.count, self.size);
-        // SAFETY: allocated with these layouts in `register_as`; the owner drops the ring, the only other user,
+        // SAFETY: allocated with these layouts in `register_as` and `grow`; the owner drops the ring, the only other user,
         // first.
         unsafe {
             dealloc(self.entries.as_ptr().cast(), ring_layout);
-            dealloc(self.memory.as_ptr(), memory_layout);
+            self.memory.iter().for_each(|buffer| dealloc(buffer.as_ptr(), memory_layout));
         }
     }
 }

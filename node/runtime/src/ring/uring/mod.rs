@@ -133,6 +133,9 @@ impl Uring {
                 self.fetch_overflow().then_some(())?;
                 continue;
             };
+            if entry.result() == -libc::ENOBUFS {
+                self.buffers.grow();
+            }
             return Some(Completion {
                 token: Token::unpack(entry.user_data()).expect("the kernel returns what was packed"),
                 result: entry.result(),

@@ -10,8 +10,7 @@
 //! - On a replica, the master's commands count as requests.
 //! - Shard channel messages are billed to the slot of the channel.
 //!
-//! The counters take 512 KiB, so they exist only while the statistics are on. While they are off, a request costs one
-//! branch.
+//! Counters exist only for the groups of slots that were billed. While the statistics are off, a request costs one branch.
 
 mod record;
 
@@ -50,10 +49,14 @@ pub struct Request {
     bill: Bill,
 }
 
+/// The number of neighboring slots whose counters are allocated together.
+const GROUP: usize = 16;
+
 /// The slot counters of a core.
 #[derive(Default)]
 pub struct SlotStats {
-    costs: Option<Box<[SlotCost]>>,
+    /// Empty while the statistics are off.
+    groups: Vec<Option<Box<[SlotCost; GROUP]>>>,
     request: Request,
 }
 
@@ -61,14 +64,14 @@ impl SlotStats {
     /// Turns the statistics on or off. Turning them off deletes the counters.
     pub fn switch(&mut self, on: bool) {
         if on != self.is_on() {
-            self.costs = on.then(|| vec![SlotCost::default(); SLOT_COUNT].into_boxed_slice());
+            self.groups = vec![None; if on { SLOT_COUNT / GROUP } else { 0 }];
         }
     }
 
     /// Whether the statistics are on.
     #[inline]
     pub fn is_on(&self) -> bool {
-        self.costs.is_some()
+        !self.groups.is_empty()
     }
 
     /// Starts a request of `bytes` bytes. Returns the interrupted request for [`SlotStats::resume`].
@@ -105,10 +108,12 @@ impl SlotStats {
     }
 
     fn billed(&mut self) -> Option<&mut SlotCost> {
-        match (self.request.bill, &mut self.costs) {
-            (Bill::Slot(slot), Some(costs)) => Some(&mut costs[slot.index()]),
-            _ => None,
-        }
+        let Bill::Slot(slot) = self.request.bill else { return None };
+        self.cost_mut(slot)
+    }
+
+    fn cost_mut(&mut self, slot: Slot) -> Option<&mut SlotCost> {
+        Some(&mut self.groups.get_mut(slot.index() / GROUP)?.get_or_insert_default()[slot.index() % GROUP])
     }
 
     /// Adds run time to the slot of the current request.
@@ -137,27 +142,31 @@ impl SlotStats {
 
     /// Adds bytes sent to subscribers of a shard channel of `slot`.
     pub fn add_published_bytes(&mut self, slot: Slot, bytes: usize) {
-        if let Some(costs) = &mut self.costs {
-            costs[slot.index()].bytes_out += bytes as u64;
+        if let Some(cost) = self.cost_mut(slot) {
+            cost.bytes_out += bytes as u64;
         }
     }
 
     /// The cost of `slot` so far.
     pub fn of(&self, slot: Slot) -> SlotCost {
-        self.costs.as_ref().map_or(SlotCost::default(), |costs| costs[slot.index()])
+        let group = self.groups.get(slot.index() / GROUP).and_then(Option::as_ref);
+        group.map_or(SlotCost::default(), |costs| costs[slot.index() % GROUP])
     }
 
     /// Resets the counters of slots that another node serves now.
     pub fn reset_slots(&mut self, slots: &[Slot]) {
-        let Some(costs) = &mut self.costs else { return };
-        slots.iter().for_each(|slot| costs[slot.index()] = SlotCost::default());
+        for slot in slots {
+            let Some(group) = self.groups.get_mut(slot.index() / GROUP) else { return };
+            group.take_if(|costs| {
+                costs[slot.index() % GROUP] = SlotCost::default();
+                **costs == [SlotCost::default(); GROUP]
+            });
+        }
     }
 
     /// Resets all counters (CONFIG RESETSTAT).
     pub fn reset(&mut self) {
-        if let Some(costs) = &mut self.costs {
-            costs.fill(SlotCost::default());
-        }
+        self.groups.fill(None);
     }
 }
 
