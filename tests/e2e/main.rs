@@ -29,6 +29,7 @@ mod large_values;
 mod listeners;
 mod machines;
 mod memory;
+mod memory_by_cores;
 mod memory_of_cores;
 mod metrics;
 mod migrate;

@@ -174,6 +174,9 @@ pub struct Size {
     /// Number of server cores per host
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     cores: u64,
+    /// Number of databases over which the keys are spread, at most
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u64).range(1..=65_536))]
+    databases: u64,
     /// Number of clients per host
     #[arg(long, default_value = "1000", value_parser = parse_count)]
     clients: u64,
@@ -205,6 +208,7 @@ impl Size {
             hosts: self.hosts,
             replicas: self.replicas,
             cores: self.cores,
+            databases: self.databases,
             clients: self.clients,
             client_buffer: self.client_buffer,
             backlog: self.backlog,

@@ -60,7 +60,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let api = host::choose_api(&config, count)?;
     let placement = host::place_cores(&config, count);
     let of_host = host_warnings::warnings(&config, count, placement.seats());
-    warnings.iter().chain(&of_host).for_each(|warning| warning!("{warning}"));
+    let of_memory = crate::eviction::backlog_warning(&config, count);
+    warnings.iter().chain(&of_host).chain(&of_memory).for_each(|warning| warning!("{warning}"));
     ports::check_range(&config, count)?;
     let users = users::at_start(&config, users, names_users)?;
     tls::settings(&config).map_err(|e| format!("Failed to configure TLS. {e}"))?;

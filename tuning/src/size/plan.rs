@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::constants::Constants;
 use super::model::{self, KeyGroup};
+use super::overhead;
 use crate::units::bytes;
 
 /// Maximum additional memory for a snapshot, as a share of `maxmemory`. While it is written, old versions of changed
@@ -36,6 +37,8 @@ pub struct DataSpec {
     pub replicas: u64,
     /// Cores per host.
     pub cores: u64,
+    /// Databases that have keys.
+    pub databases: u64,
     /// Clients per host.
     pub clients: u64,
     /// Average size of a client's buffers in bytes, in addition to an idle client's memory.
@@ -47,6 +50,29 @@ pub struct DataSpec {
 }
 
 impl DataSpec {
+    /// The share of the data that a host has, as a fraction. Each core has that of one shard, also if it is left over
+    /// and becomes a further replica.
+    fn host_share(&self) -> (u64, u64) {
+        let copies = self.replicas + 1;
+        match self.hosts * self.cores / copies {
+            0 => (copies, self.hosts),
+            // The cluster forms with three, or one host would have half of the votes.
+            4 if self.hosts == 3 && self.replicas > 0 => (self.cores, 3),
+            shards => (self.cores, shards),
+        }
+    }
+
+    /// How much of something that is spread over all slots is on one host.
+    pub(super) fn on_one_host(&self, all: u64) -> u64 {
+        let (held, shards) = self.host_share();
+        all * held / shards
+    }
+
+    /// An amount with its expected growth.
+    pub(super) fn grown(&self, now: u64) -> u64 {
+        now + now * self.growth / 100
+    }
+
     /// A warning if the hosts are too few to keep the copies of a key apart.
     pub fn warning(&self) -> Option<String> {
         (self.hosts <= self.replicas).then(|| {
@@ -98,15 +124,19 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
         lines.add("all keys", format!("{keys} x {each:.1} B"), bytes(total));
         all += total;
     }
-    let copies = demand.replicas + 1;
-    let data = all * copies / demand.hosts;
+    let ((held, shards), data) = (demand.host_share(), demand.on_one_host(all));
+    lines.add("data per host", format!("{} x {held} / {shards} shards", bytes(all)), bytes(data));
+    let mut maxmemory = demand.grown(data);
+    lines.add("with growth", format!("{} + {} %", bytes(data), demand.growth), bytes(maxmemory));
+    for (what, how, part) in overhead::parts(demand, constants.process.client_bytes) {
+        lines.add(what, how, bytes(part));
+        maxmemory += part;
+    }
     lines.add(
-        "data per host",
-        format!("{} x {copies} copies / {} hosts", bytes(all), demand.hosts),
-        bytes(data),
+        "maxmemory",
+        "data with growth + cores + tables + clients + backlogs".to_owned(),
+        bytes(maxmemory),
     );
-    let maxmemory = data + data * demand.growth / 100;
-    lines.add("maxmemory", format!("{} + {} % growth", bytes(data), demand.growth), bytes(maxmemory));
     let process = constants.process.base_bytes + (demand.cores - 1) * constants.process.core_bytes;
     lines.add(
         "process overhead",
@@ -118,11 +148,6 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
         ),
         bytes(process),
     );
-    let client = constants.process.client_bytes + demand.client_buffer;
-    let clients = demand.clients * client;
-    lines.add("clients", format!("{} x {}", demand.clients, bytes(client)), bytes(clients));
-    let backlog = demand.cores * demand.backlog;
-    lines.add("backlogs", format!("{} cores x {}", demand.cores, bytes(demand.backlog)), bytes(backlog));
     let snapshot = (maxmemory as f64 * SNAPSHOT) as u64;
     lines.add("snapshot", format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0), bytes(snapshot));
     let fragmentation = (maxmemory as f64 * FRAGMENTATION) as u64;
@@ -131,12 +156,8 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
         format!("{} x {:.0} %", bytes(maxmemory), FRAGMENTATION * 100.0),
         bytes(fragmentation),
     );
-    let resident = maxmemory + process + clients + backlog + snapshot + fragmentation;
-    lines.add(
-        "peak resident",
-        "maxmemory + overhead + clients + backlogs + snapshot + fragmentation".to_owned(),
-        bytes(resident),
-    );
+    let resident = maxmemory + process + snapshot + fragmentation;
+    lines.add("peak resident", "maxmemory + overhead + snapshot + fragmentation".to_owned(), bytes(resident));
     let system = ((resident as f64 * SYSTEM) as u64).max(SYSTEM_MIN);
     lines.add(
         "operating system",
@@ -244,6 +265,7 @@ mod tests {
             hosts: 3,
             replicas: 1,
             cores: 16,
+            databases: 1,
             clients: 10_000,
             client_buffer: 0,
             backlog: 10 << 20,
@@ -252,7 +274,10 @@ mod tests {
         let plan = plan(&constants, &demand);
         let payload = 324 * 100_000_000 * 2 / 3;
         assert!(plan.data_bytes > payload && plan.data_bytes < payload * 3 / 2, "{plan:?}");
-        assert_eq!(plan.maxmemory_bytes, plan.data_bytes + plan.data_bytes / 5);
+        let besides = plan.maxmemory_bytes - plan.data_bytes - plan.data_bytes / 5;
+        assert!((17 * demand.backlog + (16 << 20)..256 << 20).contains(&besides), "{plan:?}");
+        let shares = [1, 2, 3, 5].map(|cores| DataSpec { cores, ..demand.clone() }.host_share());
+        assert_eq!(shares, [(1, 1), (2, 3), (3, 3), (5, 7)], "cores that are left over are replicas");
         assert_eq!(plan.maxmemory_core_bytes, plan.maxmemory_bytes / 16);
         assert!(plan.resident_bytes > plan.maxmemory_bytes / 100 * 135, "{plan:?}");
         assert!(plan.ram_bytes > plan.resident_bytes + plan.resident_bytes / 21);

@@ -4,6 +4,7 @@
 //! (`sized_message`). A core publishes its figure whenever that has changed by a *step*, and at each run of the cron. So
 //! every core knows the sum without asking the others.
 
+use config::Config;
 use runtime::allocator;
 
 use crate::core::Core;
@@ -66,6 +67,18 @@ pub(super) fn excess(core: &mut Core) -> i64 {
 /// margin lets a full server rebuild its indexes after a restart.
 pub fn is_far_over_limit(core: &mut Core) -> bool {
     excess(core) > core.eviction.limit.bytes / 4 && !must_not_evict(core)
+}
+
+/// A warning if replication could leave the keys less than half of `maxmemory`. Users of Redis expect one backlog.
+pub fn backlog_warning(config: &Config, cores: usize) -> Option<String> {
+    let (limit, all) =
+        (config.limits.maxmemory, config.replication.repl_backlog_size.saturating_mul(cores as u64));
+    (cores > 1 && limit > 0 && all > limit / 2).then(|| {
+        format!(
+            "With replicas in a cluster, the backlogs of {cores} cores grow to {all} bytes, which count toward \
+             maxmemory ({limit}). Lower repl-backlog-size, which applies to each core, or raise maxmemory."
+        )
+    })
 }
 
 /// `maxmemory` and what follows from it, in bytes.
