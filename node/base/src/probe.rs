@@ -327,6 +327,8 @@ marks! {
     ShutdownCancelsImport,
     /// A replica has taken over from a master that shuts down.
     ShutdownHandsOver,
+    /// The new master of a group need not wait for a lease.
+    GroupHandsOver,
     /// A core cannot store its data at a shutdown.
     ShutdownCannotStore,
     /// A script of the ingress is refused at a start, because some core has not loaded its data.

@@ -320,7 +320,7 @@ impl Cluster {
         let others = self.nodes.iter().filter(|(i, node)| *i != self.me && !node.in_handshake());
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
         // A master that was replaced keeps the slots that it had stopped claiming.
-        let replaced = gone.iter().all(|node| !node.is_voter() || self.has_successor(node));
+        let replaced = gone.iter().all(|node| !node.serves_slots() || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
     }
 

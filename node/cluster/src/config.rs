@@ -103,6 +103,10 @@ pub struct Config {
     pub writes_across_cores: bool,
     /// Whether this node restarts from an append-only file, instead of letting a replica with newer data take over.
     pub has_aof: bool,
+    /// Whether this node stands for a whole process, in `cluster-layout replicated`.
+    pub is_group: bool,
+    /// Whether to warn of cores that fail together. In that layout, they are meant to.
+    pub warns_of_placement: bool,
     /// Elect and vote by the rules of the specification alone. No directive sets it: such nodes stand for Redis in the
     /// simulator.
     pub standard_elections: bool,
@@ -146,6 +150,8 @@ impl Default for Config {
             synchronous: false,
             writes_across_cores: false,
             has_aof: false,
+            is_group: false,
+            warns_of_placement: true,
             standard_elections: false,
         }
     }

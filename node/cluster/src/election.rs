@@ -142,6 +142,13 @@ impl Cluster {
             }
             self.election.forget();
         }
+        if self
+            .vote_pause(master, self.my_id(), self.nodes[master].config_epoch, manual)
+            .is_some_and(|end| now < end)
+            && self.config.is_group
+        {
+            return self.stand_back(Obstacle::WaitingDelay, now);
+        }
         if !self.election.is_scheduled() {
             self.schedule_election(master, manual, now);
         }
@@ -344,11 +351,13 @@ impl Cluster {
         let mine = self.nodes[master].slots.iter().next();
         let place = firsts.iter().filter(|first| Some(**first) < mine).count();
         let epoch = self.take_epoch(place, if self.config.standard_elections { 1 } else { firsts.len() });
-        let awaited = self.nodes().filter(|node| node.is_voter()).map(|node| node.id).collect();
+        let awaited =
+            self.nodes().filter(|node| node.is_voter() && !node.is_myself()).map(|node| node.id).collect();
         self.election.ballots.push(Ballot {
             epoch,
             awaited,
-            votes: BTreeSet::new(),
+            // It takes this vote back by giving up the ballot.
+            votes: self.myself().is_voter().then(|| self.my_id()).into_iter().collect(),
             witnesses: BTreeMap::new(),
             quorum: self.quorum(),
             contested: false,

@@ -48,7 +48,7 @@ impl Cluster {
     pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeIndex, epoch: u64) {
         let (myself, other) = (self.myself(), &self.nodes[sender]);
         let collides = myself.is_master() && other.is_master() && epoch == myself.config_epoch;
-        if !collides || other.config_epoch != epoch || other.id <= myself.id {
+        if !collides || self.config.is_group || other.config_epoch != epoch || other.id <= myself.id {
             return;
         }
         let label = other.label();

@@ -160,7 +160,7 @@ impl Cluster {
         }
         let why = if row.is_replica() {
             "replica is reachable again."
-        } else if !row.is_voter() {
+        } else if !row.serves_slots() {
             "master without slots is reachable again."
         } else if self.is_irreplaceable(node) && row.probe.gone_since().is_none() {
             // It has not restarted, so it serves at once.
@@ -175,7 +175,7 @@ impl Cluster {
 
     /// Whether `node` has slots, and no replica that could take them over.
     pub(crate) fn is_irreplaceable(&self, node: NodeIndex) -> bool {
-        self.nodes[node].is_voter() && self.nodes[node].replicas.is_empty()
+        self.nodes[node].serves_slots() && self.nodes[node].replicas.is_empty()
     }
 
     pub(crate) fn clear_failure(&mut self, node: NodeIndex, why: &str) {

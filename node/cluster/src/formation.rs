@@ -25,7 +25,7 @@ pub(crate) struct Formation {
     pub(crate) digest: u64,
     next_step: u64,
     /// What it last said it waits for.
-    awaited: String,
+    pub(crate) awaited: String,
     /// The operator has been told how to give this process a role, or need not be.
     is_advised: bool,
 }
@@ -80,7 +80,10 @@ impl Cluster {
 
     /// Called at every tick: drops the plan when no node needs it any more.
     pub(crate) fn end_formation(&mut self) {
-        if self.formation.digest != 0 && self.nodes().all(|node| node.has_role() || node.in_handshake()) {
+        if !self.config.is_group
+            && self.formation.digest != 0
+            && self.nodes().all(|node| node.has_role() || node.in_handshake())
+        {
             self.formation.digest = 0;
             self.save_later(false);
         }
@@ -110,7 +113,7 @@ impl Cluster {
     }
 
     /// FNV-1a, which is the same in every build. It covers the zones, or all could agree before they have heard of any.
-    fn digest_of(&self, shards: &[Vec<NodeIndex>]) -> u64 {
+    pub(crate) fn digest_of(&self, shards: &[Vec<NodeIndex>]) -> u64 {
         let describe =
             |node: &NodeIndex| self.nodes[*node].id.as_bytes().iter().chain(self.zone_of(*node).as_bytes());
         let bytes = shards.iter().flat_map(|shard| shard.iter().flat_map(describe).chain(b";"));

@@ -116,6 +116,10 @@ impl Cluster {
     /// Notes that another node has the address of `node` now.
     pub(crate) fn lose_address(&mut self, node: NodeIndex, now: u64) {
         self.nodes[node].flags.set(Flags::NOADDR, true);
+        // By the address, a group finds the member that has come back without its files.
+        if self.config.is_group {
+            return self.start_node_timeout(node, now);
+        }
         // A call by its host name needs the bus port.
         let bus = if self.nodes[node].hostname.is_empty() { 0 } else { self.nodes[node].address.ports.bus };
         self.nodes[node].address = Default::default();
@@ -178,7 +182,7 @@ impl Cluster {
         }
         self.nodes[node].address.ip = ip;
         self.set_ports(node, header);
-        if self.nodes[node].address != before {
+        if self.nodes[node].address != before || self.nodes[node].flags.has(Flags::NOADDR) {
             self.address_changed(node);
         }
     }

@@ -89,7 +89,9 @@ impl Cluster {
     /// (Redis counts `cluster_size` instead. By that rule, a replica cut off while two shards changed masters needed
     /// only two votes of five, and got them.)
     pub fn quorum(&self) -> usize {
-        self.nodes.count(Count::Owners) / 2 + 1
+        let voters =
+            if self.config.is_group { self.roster().voters.len() } else { self.nodes.count(Count::Owners) };
+        voters / 2 + 1
     }
 
     /// Sets the state to ok without a delay, for siblings that bootstrap together and know their configuration is
@@ -102,7 +104,8 @@ impl Cluster {
     pub(crate) fn update_state(&mut self, now: u64) {
         let master = self.myself().is_master();
         let first = *self.health.first_update.get_or_insert(now);
-        let delay = if self.knows_others() { WRITABLE_DELAY_MS } else { 0 };
+        // The master of a group waits until a majority has accepted its roster instead.
+        let delay = if self.knows_others() && !self.config.is_group { WRITABLE_DELAY_MS } else { 0 };
         if master && !self.is_ok() && now.saturating_sub(first) < delay {
             // That reason dates from its time as a replica, and would pass for certainty about its role.
             if self.health.state == State::Fail(DownReason::SlotsUncovered) {
@@ -128,7 +131,8 @@ impl Cluster {
         }
         let rejoin_delay = self.config.node_timeout.clamp(MIN_REJOIN_DELAY_MS, MAX_REJOIN_DELAY_MS);
         let since_minority = self.health.last_in_minority.map_or(u64::MAX, |at| now.saturating_sub(at));
-        if state == State::Ok && !self.is_ok() && master && since_minority < rejoin_delay {
+        let has_lease = self.config.is_group && self.config.synchronous;
+        if state == State::Ok && !self.is_ok() && master && !has_lease && since_minority < rejoin_delay {
             state = State::Fail(DownReason::Rejoining);
         }
         let was_ok = self.is_ok();
@@ -149,7 +153,7 @@ impl Cluster {
     /// claim of its successor has arrived, the successor counts.
     pub(crate) fn reaches_majority(&self) -> bool {
         let reaches_voters = self.nodes.count(Count::ReachableVoters) >= self.quorum();
-        if reaches_voters || self.size() == self.nodes.count(Count::Owners) {
+        if reaches_voters || self.config.is_group || self.size() == self.nodes.count(Count::Owners) {
             return reaches_voters;
         }
         self.most_masters(|_| true)
@@ -157,6 +161,10 @@ impl Cluster {
 
     /// Whether the masters of most shards are reachable and pass `test`.
     pub(crate) fn most_masters(&self, test: impl Fn(&Node) -> bool) -> bool {
+        if self.config.is_group {
+            let reached = self.nodes().filter(|node| node.is_voter() && !node.is_unreachable() && test(node));
+            return reached.count() >= self.quorum();
+        }
         let (mut shards, mut reached) = (0, 0);
         for owner in self.nodes().filter(|node| !node.slots.is_empty()) {
             let master: &Node = owner.master.map_or(owner, |master| &self.nodes[master]);

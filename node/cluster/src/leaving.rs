@@ -41,7 +41,7 @@ impl Cluster {
             self.reset_manual_failover();
             self.election.forget();
             self.decline(master, now);
-        } else if fail_over && self.myself().is_voter() && self.reaches_majority() {
+        } else if fail_over && self.myself().serves_slots() && self.reaches_majority() {
             self.ask_next_successor(now);
         }
         self.finish(now);

@@ -118,6 +118,8 @@ pub struct Node {
     pub sibling: bool,
     /// Whether its last packet had [`crate::wire::own_flag::RINGMASTER`].
     pub is_ringmaster: bool,
+    /// In a group: whether it is in the roster.
+    pub(crate) has_seat: Option<bool>,
     /// Its master, if it is a replica and the master is known.
     pub master: Option<NodeIndex>,
     /// When the oldest unanswered ping was sent; 0 when no ping is unanswered.
@@ -227,6 +229,7 @@ impl Node {
             offset: 0,
             offset_received: 0,
             is_ringmaster: false,
+            has_seat: None,
             plan: 0,
             link: None,
             inbound: None,
@@ -255,8 +258,13 @@ impl Node {
         self.flags.has(Flags::REPLICA)
     }
 
-    /// Whether it may vote: a master with at least one slot.
+    /// Whether it may vote.
     pub fn is_voter(&self) -> bool {
+        self.has_seat.unwrap_or_else(|| self.serves_slots())
+    }
+
+    /// Whether it is a master with at least one slot.
+    pub fn serves_slots(&self) -> bool {
         self.is_master() && !self.slots.is_empty()
     }
 

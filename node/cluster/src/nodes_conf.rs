@@ -113,7 +113,7 @@ impl Cluster {
         }
         let (current, vote) = (self.current_epoch, self.last_vote_epoch);
         let _ = write!(text, "vars currentEpoch {current} lastVoteEpoch {vote}");
-        if self.formation.digest != 0 && self.myself().has_role() {
+        if self.formation.digest != 0 && (self.myself().has_role() || self.config.is_group) {
             let _ = write!(text, " formationPlan {}", self.formation.digest);
         }
         text.extend(self.seeds.removed.iter().map(|address| format!(" removedSeed {address}")));

@@ -35,6 +35,9 @@ impl Cluster {
             Packet::Full(header, body) => (header, body),
             Packet::Light(body) => return self.process_light(via, body, now),
         };
+        if !self.admits_layout(via, &header, &body, now) {
+            return;
+        }
         if let Body::Heartbeat(beat) = &body
             && !self.check_link_sender(via, &header, beat, now)
         {

@@ -81,7 +81,7 @@ impl Cluster {
     /// Called at the end of each event.
     pub(crate) fn continue_restart(&mut self, now: u64) {
         let Some(mut restart) = self.restart.take() else { return };
-        if self.myself().is_voter() && self.awaits_replica(&mut restart, now) {
+        if self.myself().serves_slots() && self.awaits_replica(&mut restart, now) {
             self.restart = Some(restart);
         } else {
             self.todo.update_state = true;
@@ -193,8 +193,11 @@ impl Cluster {
         }
         // The offset of a replica that has restarted too may belong to another history.
         let seen = self.replication.master_last_seen.max(self.made_way_at);
-        let has_data = seen != 0 && self.replication.offset > 0;
-        if has_no_aof && self.in_sync.has_loaded_aof && !self.is_excluded(self.me, master) {
+        // In a group, only a process without data has the offset 0.
+        let is_only_copy =
+            self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
+        let has_data = seen != 0 && self.replication.offset > 0 || is_only_copy;
+        if has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy) && !self.is_excluded(self.me, master) {
             // No copy is certain to be whole any more, and this is the better one.
             self.in_sync.is_whole = Some(true);
         }

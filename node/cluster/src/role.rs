@@ -41,7 +41,9 @@ impl Cluster {
                 "Ignore stale message from {label}; gossip config epoch: {epoch}, current config epoch: {current}"
             ));
         }
-        if self.nodes[sender].is_master() {
+        // A new member of a group is in the shard from its start.
+        let is_new = self.config.is_group && self.nodes[sender].config_epoch == 0;
+        if self.nodes[sender].is_master() && !is_new {
             self.master_turned_replica(sender, master, header.config_epoch);
         }
         let flags = &mut self.nodes[sender].flags;

@@ -77,7 +77,9 @@ impl Cluster {
     /// Meets the node at an address of a seed, unless both know each other, or a node there was removed.
     pub fn meet_seed(&mut self, ip: IpAddr, (port, bus_port): (u16, u16), now: u64) {
         let ip = ip.to_string();
-        let known = self.nodes.iter().find(|(_, n)| n.address.ip == ip && n.address.ports.bus == bus_port);
+        let known = self.nodes.iter().find(|(_, n)| {
+            n.address.ip == ip && n.address.ports.bus == bus_port && !n.flags.has(crate::Flags::NOADDR)
+        });
         let address = format!("{ip}@{bus_port}");
         if known.is_none() && self.seeds.removed.contains(&address) {
             return;

@@ -41,7 +41,7 @@ impl Cluster {
             state_fail: !self.is_ok(),
             message_flags: message_flags | paused,
             process: self.process,
-            plan: self.formation.digest,
+            plan: self.announced_plan(),
             // A node that stands for Redis in the simulator has doubts all the same, so it must not hide them.
             own_flags: if self.config.standard_elections {
                 self.own_flags() & own_flag::DOUBTS

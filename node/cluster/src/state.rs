@@ -16,6 +16,7 @@ use crate::effects::{Effect, Level, Save};
 use crate::election::Election;
 use crate::fast_failure::Suspicions;
 use crate::formation::Formation;
+use crate::group::Group;
 use crate::health::Health;
 use crate::heartbeat::FULL_HEARTBEATS;
 use crate::in_sync::InSync;
@@ -111,6 +112,7 @@ pub struct Cluster {
     pub(crate) restart: Option<Restart>,
     pub(crate) formation: Formation,
     pub(crate) seeds: SeedAddresses,
+    pub(crate) group: Group,
     pub(crate) role_balance: RoleBalance,
     pub(crate) bans: Bans,
     pub(crate) links: Links,
@@ -178,6 +180,7 @@ impl Cluster {
             restart: None,
             formation: Formation::default(),
             seeds: SeedAddresses::default(),
+            group: Group::default(),
             role_balance: RoleBalance::default(),
             bans: Bans::default(),
             links: Links::default(),
@@ -238,6 +241,7 @@ impl Cluster {
         if !can_announce(&node.zone) {
             node.zone.clear();
         }
+        self.seat_members();
     }
 
     /// This node's row in the node table.
@@ -392,6 +396,7 @@ impl Cluster {
     /// Ends an event: runs the deferred work, then saves the configuration, then releases the packets.
     pub(crate) fn finish(&mut self, now: u64) {
         self.clock = now;
+        self.seat_members();
         self.follow_membership(now);
         self.send_verdicts(now);
         self.continue_restart(now);

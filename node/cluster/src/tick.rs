@@ -64,7 +64,9 @@ impl Cluster {
                 self.ping_random_node(now);
             }
             self.gossip_to_next_sibling(&siblings, self.random_pings, now);
-            self.check_placement();
+            if self.config.warns_of_placement {
+                self.check_placement();
+            }
             self.call_lost_nodes(now);
             self.close_unproven_links(now);
             self.migrate_replica(now);
@@ -75,6 +77,7 @@ impl Cluster {
         self.report_late_master(now);
         self.share_successors(&siblings, now);
         self.check_successor(now);
+        self.review_roster(now);
         self.send_proposal(now);
         self.follow_master();
         self.end_formation();

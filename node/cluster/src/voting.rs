@@ -73,6 +73,9 @@ impl Cluster {
             // The owner may be the failed master itself, which cannot send the UPDATE any more, so the voter must.
             return self.send_update(candidate, owner);
         }
+        // In a group, a candidate votes too.
+        self.todo.announce |= self.election.has_ballots();
+        self.election.forget();
         self.used_epochs.insert(epoch);
         self.last_vote_epoch = self.last_vote_epoch.max(epoch);
         if let Some(master) = self.nodes[candidate].master {
@@ -113,12 +116,27 @@ impl Cluster {
                 "for epoch {asked}: it is missing writes from its primary, which may come back"
             ));
         }
-        // The pause keeps a second winner from overruling the first. There is none if the same replica asks again, or
-        // if the master has a newer epoch than that vote.
-        let last =
-            last.filter(|last| standard || (last.candidate != node.id && request.config_epoch < last.epoch))?;
+        if self.keeps_own_vote(request) {
+            return Some(format!("for epoch {asked}: I'm a better candidate"));
+        }
+        let end = self.vote_pause(master, node.id, request.config_epoch, manual)?;
+        (now < end).then(|| format!(": can't vote about this primary before {} milliseconds", end - now))
+    }
+
+    /// Until when this node cannot vote for `candidate` to replace `master`, whose config epoch is `epoch`.
+    pub(crate) fn vote_pause(
+        &self,
+        master: NodeIndex,
+        candidate: NodeId,
+        epoch: u64,
+        manual: bool,
+    ) -> Option<u64> {
+        // The pause keeps a second winner from overruling the first. There is none if the same replica asks again, if
+        // the master has a newer epoch than that vote, or if a member of a group has given up.
+        let last = self.nodes[master].vote.as_deref()?;
+        let may_win = epoch < last.epoch && (!self.config.is_group || self.has_open_vote_for(last.candidate));
         let pause = self.config.node_timeout * VOTE_PAUSE;
         let end = last.at + if manual { pause.min(self.config.manual_failover_timeout) } else { pause };
-        (now < end).then(|| format!(": can't vote about this primary before {} milliseconds", end - now))
+        (self.config.standard_elections || last.candidate != candidate && may_win).then_some(end)
     }
 }

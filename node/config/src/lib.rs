@@ -66,7 +66,7 @@ pub use shared::SharedConfig;
 pub use special::CORES_MAX;
 pub use value::{
     AclPubsubDefault, Allowed, AppendFsync, BUFFER_CLASSES, BufferLimit, Cores, DisklessLoad, EndpointType,
-    LogFormat, LogLevel, LogTimestamp, MaxmemoryPolicy, MismatchedFiles, MultiplexingApi, NoFailover,
+    Layout, LogFormat, LogLevel, LogTimestamp, MaxmemoryPolicy, MismatchedFiles, MultiplexingApi, NoFailover,
     ParallelScripts, PropagationError, REPLY_BUFFER, RdbFamily, RdbVersionCheck, SanitizeDumpPayload,
     SavePoint, SlotBalance, StorageIo, Supervised, TlsAuthClients, notify, shutdown,
 };
@@ -163,6 +163,25 @@ impl Config {
     pub fn ingress_port(&self) -> u16 {
         let Ringmaster { ingress_port, ingress_tls_port, .. } = self.ringmaster;
         if ingress_port == 0 { ingress_tls_port } else { ingress_port }
+    }
+
+    /// The ports of the ingress without and with TLS; 0 for none.
+    pub fn ingress_ports(&self) -> (u16, u16) {
+        match (self.ringmaster.ingress_port, self.ringmaster.ingress_tls_port) {
+            (port, tls) if self.requires_tls() => (0, if tls == 0 { port } else { tls }),
+            ports => ports,
+        }
+    }
+
+    /// Whether the process is a member of a group, or waits to become one.
+    #[inline]
+    pub fn is_replicated(&self) -> bool {
+        self.ringmaster.cluster_layout == Layout::Replicated
+    }
+
+    /// Whether new cores divide all slots among themselves.
+    pub fn bootstraps(&self) -> bool {
+        self.ringmaster.bootstrap || self.is_replicated()
     }
 
     /// The host and the port of `replicaof`, if it is set.

@@ -304,6 +304,8 @@ choice! {
     NoFailover { No = "no", Yes = "yes", IfEmpty = "if-empty" }
     /// Whether slots are moved between cores to balance the load (`slot-balance`).
     SlotBalance { Off = "off", Advise = "advise", Auto = "auto" }
+    /// How the processes of a cluster share the keys (`cluster-layout`).
+    Layout { Sharded = "sharded", Replicated = "replicated" }
     /// How a core waits for its sockets (`multiplexing-api`).
     MultiplexingApi { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
     /// How snapshots are written and read (`storage-io`).

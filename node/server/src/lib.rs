@@ -14,6 +14,7 @@ mod core;
 mod defrag;
 mod eviction;
 mod exec;
+mod group;
 mod ingress;
 mod keyspace;
 mod mesh;

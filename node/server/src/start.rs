@@ -24,6 +24,7 @@ use crate::cluster_node::bus;
 use crate::core::event_loop::EventLoop;
 use crate::core::message::Message;
 use crate::core::{Core, Shared, cron};
+use crate::group;
 use crate::ingress::follow;
 use crate::ingress::import::{awaits_functions, import_files, share_functions};
 use crate::mesh::Mesh;
@@ -42,7 +43,7 @@ use crate::{mesh, replication, shutdown, storage};
 /// # Errors
 /// A message that says what is wrong.
 pub fn run(loaded: Loaded) -> Result<(), String> {
-    let Loaded { config, file, users, has_user_lines: names_users, command_names, warnings } = loaded;
+    let Loaded { mut config, file, users, has_user_lines: names_users, command_names, warnings } = loaded;
     command_names.install();
     let file = file.map(|file| fs::canonicalize(&file).unwrap_or(file));
     // Before the first line of the log, because a relative `logfile` is in `dir`.
@@ -62,6 +63,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let of_host = host_warnings::warnings(&config, count, placement.seats());
     let of_memory = crate::eviction::backlog_warning(&config, count);
     warnings.iter().chain(&of_host).chain(&of_memory).for_each(|warning| warning!("{warning}"));
+
+    group::adopt_layout(&mut config);
     ports::check_range(&config, count)?;
     let users = users::at_start(&config, users, names_users)?;
     tls::settings(&config).map_err(|e| format!("Failed to configure TLS. {e}"))?;
@@ -78,12 +81,14 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let plan = storage::recover_files(&config, &homes, &clusters, homes.len())?;
     // Only now, so that the files are not expected to hold slots that their cores did not have.
     let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
+    let group = group::load(&config, &locations[0], &clusters)?;
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
     let config = descriptors::raise_limit(config, count, nodes);
     let explain = |failure| ports::explain(failure, &config, count);
     let listeners = Listeners::open(&config, count).map_err(explain)?;
     let shared = Arc::new(Shared::new(&config, count));
-    let setups = prepare_cores(&config, &shared, &locations, clusters, &plan).map_err(explain)?;
+    let mut setups = prepare_cores(&config, &shared, &locations, clusters, &plan).map_err(explain)?;
+    setups[0].group = group;
     folders::unread::name_strays(&config, &homes, plan.imports);
     cluster_state::save_new_cores(
         &config,
@@ -149,6 +154,8 @@ fn assign_cores(config: &Config, count: usize, seats: &[Seat]) -> Result<Vec<Cor
 /// What a core's thread needs to start.
 struct CoreSetup {
     cluster: Cluster,
+    /// The state machine of the group; only the first core has one.
+    group: Option<Cluster>,
     mesh: Mesh<Message>,
     shared: Arc<Shared>,
     /// What it loads, and whether an import follows.
@@ -184,7 +191,16 @@ fn prepare_cores(
             metrics = listen::listen_tcp(config.ringmaster.metrics_port, &options)?;
         }
         let (source, imports) = (plan.sources[i], plan.imports);
-        setups.push(CoreSetup { cluster, mesh, shared: shared.clone(), source, imports, bus, metrics });
+        setups.push(CoreSetup {
+            cluster,
+            group: None,
+            mesh,
+            shared: shared.clone(),
+            source,
+            imports,
+            bus,
+            metrics,
+        });
     }
     Ok(setups)
 }
@@ -257,6 +273,9 @@ fn core_main(
     let now_ms = core.borrow().env.now_ms();
     core.borrow_mut().loading.begin(now_ms, 0);
     core.borrow_mut().announce_siblings();
+    if let Some(cluster) = setup.group {
+        group::begin(&mut core.borrow_mut(), cluster);
+    }
     core.borrow_mut().run_cluster_timers();
     executor::spawn_local(cron::run(core.clone()));
     executor::spawn_local(load_and_serve(core.clone(), setup.source, setup.imports));
@@ -294,6 +313,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         } else if !imports {
             core.cluster.snapshot_loaded(offset, now);
         }
+        core.shared.group.note_load(is_current);
         core.settle_loaded_aof();
         storage::reconcile_slots(core);
         if core.cluster.myself().is_master() && !core.cluster.offered_slots().is_empty() {
@@ -312,6 +332,9 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
     }
     if is_last {
         follow::connect_at_start(&core.borrow());
+        if core.borrow().env.config().is_replicated() {
+            group::files_loaded(&core).await;
+        }
         log::process_notice("Ready to accept connections tcp");
         supervisor::notify("READY=1\nSTATUS=Ready to accept connections\n");
     }

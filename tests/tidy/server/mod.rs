@@ -23,6 +23,7 @@ const PLAIN_VALUES: &[&str] = &[
     "Header",
     "Health",
     "Holding",
+    "Ingress",
     "KeyCounts",
     "OpenReply",
     "Options",

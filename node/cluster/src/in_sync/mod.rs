@@ -11,12 +11,14 @@
 //! - `voter`: the side of the other nodes, which store the sets of all shards.
 //! - `succession`: the set also tells which node is the master of its shard.
 //! - `witnesses`: the votes of a voter that is being replaced itself.
+//! - `roster`: in a group, the set also names the voters.
 //! - This file: the replica's side, and the messages.
 //!
 //! The messages are module messages, which only nodes with [`own_flag::KEEPS_SETS`] get. Kafka's in-sync replicas and
 //! PacificA (Lin et al., 2008) keep such a set in a separate service. Here the voters are that service.
 
 mod proposal;
+mod roster;
 mod set;
 mod succession;
 mod voter;
@@ -28,6 +30,7 @@ use base::NodeId;
 
 use self::proposal::Proposal;
 pub use self::proposal::Protection;
+pub use self::roster::Roster;
 use self::set::{InSyncSet, OpenVote};
 use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
@@ -55,6 +58,8 @@ mod kind {
     pub const CANDIDACY: u8 = 4;
     /// That epoch, once the sender has stored the candidacy.
     pub const WITNESSED: u8 = 5;
+    /// The sender is the master of a group, and cannot have its set accepted.
+    pub const DEADLOCK: u8 = 6;
 }
 
 /// What a node knows about in-sync sets.
@@ -77,6 +82,10 @@ pub(crate) struct InSync {
     /// The server cannot confirm its writes.
     pub(crate) is_cut_off: bool,
     next_question: u64,
+    /// See [`Cluster::accepted_roster`].
+    accepted_roster: Option<Roster>,
+    /// Since when a majority answers this master of a group, and does not accept its set.
+    stuck_since: Option<u64>,
 }
 
 impl Node {
@@ -150,6 +159,7 @@ impl Cluster {
         match kind {
             kind::PROPOSAL => self.proposal_received(sender, header, text),
             kind::STORED | kind::ACCEPTED => self.answer_received(sender, kind == kind::ACCEPTED, text),
+            kind::DEADLOCK => self.deadlock_reported(sender),
             kind::NEWS => self.news_received(sender, text),
             kind::CANDIDACY => self.candidacy_received(sender, header, text),
             kind::WITNESSED => text.parse().ok().map(|epoch| self.witness_received(header.sender, epoch)),

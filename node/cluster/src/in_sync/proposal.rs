@@ -7,6 +7,7 @@ use base::NodeId;
 
 use super::kind;
 use super::set::{self, InSyncSet, Version};
+use crate::in_sync::Roster;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
 
@@ -42,6 +43,21 @@ pub enum Protection {
     OutOfSync,
     /// A failover can keep part of a request that has written on several cores.
     CrossSlot,
+}
+
+impl Protection {
+    /// As INFO shows it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Protection::Off => "off",
+            Protection::Ok => "ok",
+            Protection::Pending => "pending",
+            Protection::NoReplica => "no-replica",
+            Protection::MixedVoters => "mixed-voters",
+            Protection::CrossSlot => "cross-slot",
+            Protection::OutOfSync => "out-of-sync",
+        }
+    }
 }
 
 impl Cluster {
@@ -95,13 +111,23 @@ impl Cluster {
 
     /// Tells whether the server has given up waiting for its replicas. The cluster state is then fail.
     pub fn set_cut_off(&mut self, is_cut_off: bool, now: u64) {
-        self.in_sync.is_cut_off = is_cut_off;
-        self.todo.update_state = true;
-        self.finish(now);
+        if std::mem::replace(&mut self.in_sync.is_cut_off, is_cut_off) != is_cut_off {
+            self.todo.update_state = true;
+            self.finish(now);
+        }
     }
 
     /// Makes a new version of the set, unless it is as wanted or a successor has made one. Returns whether it did.
     pub(crate) fn propose(&mut self, replicas: Option<BTreeSet<NodeId>>, now: u64) -> bool {
+        self.propose_with(replicas, self.roster().clone(), now)
+    }
+
+    pub(super) fn propose_with(
+        &mut self,
+        replicas: Option<BTreeSet<NodeId>>,
+        roster: Roster,
+        now: u64,
+    ) -> bool {
         let (master, shard, epoch) = (self.my_id(), self.myself().shard_id, self.myself().config_epoch);
         let last = self.in_sync.sets.get(&shard);
         if last.is_some_and(|last| last.master != master && last.version.epoch >= epoch) {
@@ -109,7 +135,7 @@ impl Cluster {
         }
         let earlier = self.in_sync.proposal.as_ref();
         let is_proposed = |last: &InSyncSet| earlier.is_some_and(|earlier| earlier.version == last.version);
-        if last.is_some_and(|last| is_proposed(last) && last.replicas == replicas) {
+        if last.is_some_and(|last| is_proposed(last) && last.replicas == replicas && last.roster == roster) {
             return false;
         }
         // The time keeps the versions apart even if `nodes.conf` was restored from an older state.
@@ -124,7 +150,7 @@ impl Cluster {
         let awaited = awaited.map(|awaited| awaited | &after);
         self.in_sync.proposal =
             Some(Proposal { version, answers: BTreeMap::new(), is_accepted: false, awaited, next_send: now });
-        self.store_set(InSyncSet { shard, version, master, replicas });
+        self.store_set(InSyncSet { shard, version, master, replicas, roster });
         self.send_proposal(now);
         true
     }
@@ -135,7 +161,7 @@ impl Cluster {
             return;
         }
         if self.myself().is_replica() {
-            self.in_sync.proposal = None;
+            (self.in_sync.proposal, self.in_sync.accepted_roster) = (None, None);
             self.in_sync.leaving.clear();
         } else if !self.config.synchronous && self.in_sync.is_whole.is_some() && self.restart.is_none() {
             // Writes that were acknowledged as synchronous stay safe in a restart without the directive.
@@ -213,6 +239,7 @@ impl Cluster {
         let voters = accepted.map(|(id, _)| id).chain(Some(self.my_id()).filter(is_asked));
         let votes = voters.filter(|id| !doubted.contains(id)).count();
         let needed = match self.capable_voters() {
+            _ if self.config.is_group => self.quorum(),
             0 => 0,
             capable if self.has_mixed_voters() => capable / 2 + 1,
             _ => self.quorum(),
@@ -222,6 +249,7 @@ impl Cluster {
             return;
         };
         let replicas = set.replicas.clone();
+        self.in_sync.accepted_roster = Some(set.roster.clone());
         match &replicas {
             Some(replicas) if self.has_outside_member(replicas) => {
                 self.log_notice(format!("The in-sync replicas are now {}.", set::join(replicas, ", ")));
@@ -263,15 +291,7 @@ impl Cluster {
 
     /// Appends the lines of CLUSTER INFO.
     pub(crate) fn write_in_sync_info(&self, text: &mut String) {
-        let state = match self.protection() {
-            Protection::Off => "off",
-            Protection::Ok => "ok",
-            Protection::Pending => "pending",
-            Protection::NoReplica => "no-replica",
-            Protection::MixedVoters => "mixed-voters",
-            Protection::CrossSlot => "cross-slot",
-            Protection::OutOfSync => "out-of-sync",
-        };
+        let state = self.protection().name();
         let replicas = self.in_sync_replicas().len();
         let _ = write!(
             text,

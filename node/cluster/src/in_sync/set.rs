@@ -8,12 +8,16 @@
 //! openVotes        MASTER:CANDIDATE:EPOCH
 //! leavingReplicas  REPLICA
 //! ```
+//!
+//! In `group.conf`, the set ends with `/VOTER+VOTER...`, and then with `/HOST:PORT` if the group follows a server.
 
 use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::RangeInclusive;
 
 use base::NodeId;
+
+use super::Roster;
 
 use super::InSync;
 
@@ -37,6 +41,7 @@ pub(super) struct InSyncSet {
     pub(super) master: NodeId,
     /// `None` if the master has turned the mode off.
     pub(super) replicas: Option<BTreeSet<NodeId>>,
+    pub(super) roster: Roster,
 }
 
 /// A vote for `candidate`, who may have replaced `master` by it.
@@ -70,8 +75,15 @@ impl InSyncSet {
     }
 
     pub(super) fn parse(text: &str) -> Option<InSyncSet> {
-        let [shard, epoch, serial, master, replicas] = fields(text)?;
+        let mut parts = text.splitn(3, '/');
+        let [shard, epoch, serial, master, replicas] = fields(parts.next()?)?;
+        let mut roster = Roster { voters: parse_ids(parts.next().unwrap_or(""), '+')?, source: None };
+        if let Some(source) = parts.next() {
+            let (host, port) = source.rsplit_once(':')?;
+            roster.source = Some((host.into(), port.parse().ok()?));
+        }
         Some(InSyncSet {
+            roster,
             shard: shard.parse().ok()?,
             version: Version { epoch: epoch.parse().ok()?, serial: serial.parse().ok()? },
             master: master.parse().ok()?,
@@ -89,7 +101,11 @@ impl fmt::Display for Version {
 impl fmt::Display for InSyncSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let replicas = self.replicas.as_ref().map_or(OFF.to_owned(), |replicas| join(replicas, "+"));
-        write!(f, "{}:{}:{}:{replicas}", self.shard, self.version, self.master)
+        write!(f, "{}:{}:{}:{replicas}", self.shard, self.version, self.master)?;
+        if !self.roster.voters.is_empty() {
+            write!(f, "/{}", join(&self.roster.voters, "+"))?;
+        }
+        self.roster.source.iter().try_for_each(|(host, port)| write!(f, "/{host}:{port}"))
     }
 }
 

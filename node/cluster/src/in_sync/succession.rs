@@ -15,7 +15,8 @@ impl Cluster {
     /// Called at a promotion, before it is announced: this node makes the first set of its time as the master.
     pub(crate) fn begin_own_sets(&mut self, old_master: NodeIndex, now: u64) {
         let mut members = self.in_sync_replicas();
-        if self.nodes[old_master].is_failed() && self.has_in_sync_set() {
+        let is_leaving = self.config.is_group && self.nodes[old_master].flags.has(crate::Flags::NOFAILOVER);
+        if (self.nodes[old_master].is_failed() || is_leaving) && self.has_in_sync_set() {
             // Until the voters accept that, it may be the only other node that has the writes.
             members.remove(&self.nodes[old_master].id);
             self.in_sync.leaving.insert(self.nodes[old_master].id);
@@ -24,7 +25,13 @@ impl Cluster {
         // A set with a later epoch is of a replica that has won after this one.
         if self.in_sync.sets.get(&shard).is_some_and(|last| last.version.epoch < epoch) {
             let version = set::Version { epoch, serial: 0 };
-            self.store_set(set::InSyncSet { shard, version, master, replicas: Some(members.clone()) });
+            self.store_set(set::InSyncSet {
+                shard,
+                version,
+                master,
+                replicas: Some(members.clone()),
+                roster: self.roster().clone(),
+            });
             self.propose(self.config.synchronous.then_some(members), now);
         }
     }

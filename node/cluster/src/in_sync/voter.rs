@@ -32,7 +32,11 @@ impl Cluster {
         let was_mine =
             known.is_some_and(|known| known.master == me.id && known.is_on()) && me.shard_id == set.shard;
         let is_replaced = was_mine && me.is_master() && master != me.id;
+        let has_new_voters = self.config.is_group && self.roster().voters != set.roster.voters;
         self.in_sync.sets.insert(set.shard, set);
+        if has_new_voters {
+            self.voters_changed();
+        }
         self.save_later(true);
         self.todo.failover = true;
         if is_replaced {
@@ -54,8 +58,16 @@ impl Cluster {
         })
     }
 
+    pub(crate) fn has_open_vote_for(&self, candidate: NodeId) -> bool {
+        self.in_sync.open_votes.range(OpenVote::all_for(candidate)).next().is_some()
+    }
+
     /// The masters that this node has voted to replace.
     pub(super) fn doubted_masters(&self) -> BTreeSet<NodeId> {
+        // In a group they keep their votes.
+        if self.config.is_group {
+            return BTreeSet::new();
+        }
         // With a newer epoch, the master has been elected again.
         let is_open = |(vote, epoch): &(&OpenVote, &u64)| {
             self.find_node(vote.master).is_some_and(|master| master.config_epoch <= **epoch)

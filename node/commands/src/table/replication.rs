@@ -16,6 +16,16 @@ pub(super) const ROWS: &[Command] = &[
         ..ROW
     },
     Command {
+        name: "group",
+        arity: -2,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Commands about the processes of `cluster-layout replicated`.",
+        run: Run::Container,
+        subcommands: GROUP_SUBCOMMANDS,
+        ..ROW
+    },
+    Command {
         name: "psync",
         arity: -3,
         syntax: "replicationid #offset",
@@ -112,6 +122,67 @@ pub(super) const ROWS: &[Command] = &[
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
         cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER | LOCAL_IN_TRANSACTION),
         run: Run::Server(ServerCommand::Waitaof),
+        ..ROW
+    },
+];
+
+const GROUP_SUBCOMMANDS: &[Command] = &[
+    Command {
+        name: "add",
+        arity: -4,
+        syntax: "ip #port [#bus-port]",
+        flags: ADMIN | NO_MULTI | NOSCRIPT | STALE,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Adds an empty process to the group.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::GroupAdd),
+        ..ROW
+    },
+    Command {
+        name: "create",
+        arity: 2,
+        flags: ADMIN | NO_MULTI | NOSCRIPT | STALE,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Makes this process the master of a new group.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::GroupCreate),
+        ..ROW
+    },
+    Command {
+        name: "failover",
+        arity: -2,
+        syntax: "[FORCE|TAKEOVER]",
+        flags: ADMIN | NO_MULTI | NOSCRIPT | STALE,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Makes this replica the master of its group.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::GroupFailover),
+        ..ROW
+    },
+    Command {
+        name: "help",
+        arity: 2,
+        flags: LOADING | STALE,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Lists the subcommands.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::Help),
+        ..ROW
+    },
+    Command {
+        name: "remove",
+        arity: 3,
+        syntax: "member-id",
+        flags: ADMIN | NO_MULTI | NOSCRIPT | STALE,
+        group: Group::Server,
+        since: "8.6.0",
+        summary: "Removes a member from the group.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::GroupRemove),
         ..ROW
     },
 ];

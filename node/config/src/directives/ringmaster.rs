@@ -2,7 +2,9 @@
 
 use crate::kind::Kind;
 use crate::row::{PORT_MAX, group, number, one_of, special, yes_no};
-use crate::value::{Cores, MismatchedFiles, MultiplexingApi, ParallelScripts, SlotBalance, StorageIo};
+use crate::value::{
+    Cores, Layout, MismatchedFiles, MultiplexingApi, ParallelScripts, SlotBalance, StorageIo,
+};
 
 group! {
     /// Settings for a process with several cores.
@@ -50,6 +52,11 @@ group! {
     slot_balance: SlotBalance = one_of("slot-balance", SlotBalance::WORDS, "off");
     /// Maximum number of moves that each core starts per minute for `slot-balance`.
     slot_balance_moves_per_minute: u64 = number("slot-balance-moves-per-minute", 1, 1000, "10");
+    /// `sharded` divides the keys among the processes. With `replicated`, one process has all keys, and the others are its
+    /// replicas and elect its successor.
+    cluster_layout: Layout = one_of("cluster-layout", Layout::WORDS, "sharded").fixed();
+    /// With `cluster-layout replicated`, this process votes but stores no data.
+    cluster_witness: bool = yes_no("cluster-witness", "no").fixed();
     /// Addresses or hostnames of the processes in the cluster. They are contacted at startup, and again while a peer is
     /// missing.
     cluster_seeds: Vec<String> = special("cluster-seeds", Kind::Seeds, "");

@@ -52,10 +52,7 @@ pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
 
 /// Replaces a value by that of a standalone server that listens where the ingress does.
 fn show_as_standalone(config: &Config, name: &str, value: &mut String) {
-    let (plain, tls) = match (config.ringmaster.ingress_port, config.ringmaster.ingress_tls_port) {
-        (port, tls) if config.requires_tls() => (0, if tls == 0 { port } else { tls }),
-        ports => ports,
-    };
+    let (plain, tls) = config.ingress_ports();
     match name {
         "cluster-enabled" => *value = "no".to_owned(),
         "port" => *value = plain.to_string(),

@@ -115,6 +115,10 @@ impl HeldReplies {
         self.required.0[source as usize] > self.passed(source)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.batches.is_empty()
+    }
+
     /// Runs `hold` for replies that need not wait for `source`.
     pub(super) fn ignoring(&mut self, source: Source, hold: impl FnOnce(&mut HeldReplies)) {
         let required = self.required;

@@ -19,8 +19,13 @@ impl ClusterNode {
         let users = env.process().users();
         let versions = (env.config_version(), users.version());
         if self.policy_versions.replace(versions) != Some(versions) {
-            cluster.set_policy(users.read(|users| policy(env.config(), users, &self.bus)), env.bus_now());
+            cluster.set_policy(self.policy(env), env.bus_now());
         }
+    }
+
+    /// Who may use the bus.
+    pub fn policy(&self, env: &Env) -> Policy {
+        env.process().users().read(|users| policy(env.config(), users, &self.bus))
     }
 
     /// Warns once: at the start, or when the bus opens.

@@ -170,6 +170,21 @@ pub fn connect_link(core: &mut Core, link: LinkId, ip: String, port: u16) {
     core.spawn(move |core| connect(core, link, (ip, port), limit, tls));
 }
 
+/// Queues a packet, unless its link is closed.
+pub fn send_packet(core: &mut Core, link: LinkId, bytes: Bytes) {
+    if let Some(backlog) = core.node.bus.send(link, bytes) {
+        core.bus_cluster().set_link_backlog(link, backlog);
+    }
+}
+
+/// Closes the links of the core's own state machine, when its process founds a group.
+pub fn close_all(core: &mut Core) {
+    for link in Vec::from_iter(core.node.bus.links.keys().copied()) {
+        core.node.bus.close(link);
+        core.cluster.link_closed(link, core.env.bus_now());
+    }
+}
+
 /// Accepts bus connections on `listeners`.
 pub fn open(core: &Rc<RefCell<Core>>, listeners: Vec<OwnedFd>) {
     for listener in listeners {
@@ -186,10 +201,13 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
                 let (peer, local) = stream.ips();
                 let borrowed = &mut *core.borrow_mut();
                 let now = borrowed.env.bus_now();
+                if borrowed.env.config().is_replicated() && borrowed.group.cluster().is_none() {
+                    continue;
+                }
                 let Ok(stream) = Channel::accepted(stream, borrowed.tls.for_links()) else {
                     continue;
                 };
-                if let Some(link) = borrowed.cluster.link_accepted(&peer, &local, now) {
+                if let Some(link) = borrowed.bus_cluster().link_accepted(&peer, &local, now) {
                     start_link(&core, &mut borrowed.node, link, stream);
                 }
                 wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
@@ -225,7 +243,7 @@ async fn connect(
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
             start_link(&core, &mut borrowed.node, link, stream);
-            borrowed.cluster.link_connected(link, &local, now);
+            borrowed.bus_cluster().link_connected(link, &local, now);
         }
         Err(e) => {
             if e.kind() == io::ErrorKind::InvalidData {
@@ -233,7 +251,7 @@ async fn connect(
             }
             let refused = e.kind() == io::ErrorKind::ConnectionRefused;
             let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
-            borrowed.cluster.link_failed(link, failure, now);
+            borrowed.bus_cluster().link_failed(link, failure, now);
         }
     }
     wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
@@ -273,9 +291,9 @@ fn on_received(core: &mut Core, link: LinkId, data: &[u8]) -> bool {
     let now = core.env.bus_now();
     if data.is_empty() {
         core.node.bus.close(link);
-        core.cluster.link_closed(link, now);
+        core.bus_cluster().link_closed(link, now);
     } else {
-        core.cluster.handle_data(link, data, now);
+        core.bus_cluster().handle_data(link, data, now);
     }
     wake_cron(&mut core.scheduler, &mut core.cluster);
     true
@@ -288,7 +306,7 @@ async fn write(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mu
             break;
         }
         let backlog = outgoing.sent(bytes.len());
-        core.borrow_mut().cluster.set_link_backlog(link, backlog);
+        core.borrow_mut().bus_cluster().set_link_backlog(link, backlog);
     }
     // This ends the read task, too. It reports the end of the link, unless the link was closed on this side.
     stream.shut();

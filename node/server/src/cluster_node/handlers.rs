@@ -52,6 +52,16 @@ pub fn change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if matches!(call.kind, ServerCommand::ClusterCountFailureReports) {
         return run_change(core, call);
     }
+    if core.env.config().is_replicated()
+        && !matches!(
+            call.kind,
+            ServerCommand::ClusterSetslot
+                | ServerCommand::ClusterSaveconfig
+                | ServerCommand::ClusterBumpepoch
+        )
+    {
+        return Err(crate::group::handlers::IN_GROUP);
+    }
     // What the master sends must be applied.
     let may_fail = !call.client.is_master();
     if may_fail && core.node.cannot_save() {

@@ -26,12 +26,13 @@ pub mod standalone;
 #[cfg(test)]
 mod tests;
 
-pub use bus::connect_link;
+pub use bus::{connect_link, send_packet};
 pub use seeds::meet_seeds;
 
 use crate::cluster_node::bus::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
 use crate::cluster_node::slots_reply::SlotsReply;
+use runtime::log::{self, Level};
 
 /// A core as a cluster node.
 #[derive(Default)]
@@ -82,4 +83,14 @@ impl ClusterNode {
     pub fn forget_promotion(&mut self) {
         self.promoted_at = None;
     }
+}
+
+/// Writes a line of a cluster state machine to the log.
+pub fn log(level: cluster::Level, text: &str) {
+    let level = match level {
+        cluster::Level::Verbose => Level::Verbose,
+        cluster::Level::Notice => Level::Notice,
+        cluster::Level::Warning => Level::Warning,
+    };
+    log::write(level, log::role(), text);
 }

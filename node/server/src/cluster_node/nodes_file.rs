@@ -119,11 +119,7 @@ fn send_held(core: &mut Core, held: HeldMessage) {
             Announcement::Identity(id) => Message::Identity(*id),
             Announcement::HandoverTaken(id) => Message::HandoverTaken(*id),
         }),
-        HeldMessage::Packet(link, bytes) => {
-            if let Some(backlog) = core.node.bus.send(link, bytes) {
-                core.cluster.set_link_backlog(link, backlog);
-            }
-        }
+        HeldMessage::Packet(link, bytes) => super::send_packet(core, link, bytes),
     }
 }
 

@@ -16,7 +16,10 @@ const SLOW_RETRY_MS: u64 = 3000;
 
 /// Starts to look up all seeds if that is due.
 pub fn meet_seeds(core: &mut Core) {
-    let Core { env, cluster, node, .. } = core;
+    let Core { env, cluster, node, group, .. } = core;
+    let Some(cluster) = (if env.config().is_replicated() { group.cluster() } else { Some(&*cluster) }) else {
+        return;
+    };
     let (seeds, is_first) = (&env.config().ringmaster.cluster_seeds, node.seeds_due == 0);
     if seeds.is_empty() || env.bus_now() < node.seeds_due || !(is_first || cluster.misses_peers()) {
         return;
@@ -31,7 +34,8 @@ async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
     for Seed { host: name, ports } in seeds {
         let addresses = executor::resolve_all(&name).await;
         let core = &mut *core.borrow_mut();
-        let Core { env, scheduler, cluster, .. } = core;
+        let Core { env, scheduler, cluster, group, .. } = core;
+        let cluster = group.cluster_mut().unwrap_or(cluster);
         let ports = ports.unwrap_or((env.config().main_port(), env.process().cores()[0].bus_port()));
         let now = env.bus_now();
         match addresses {
@@ -42,6 +46,7 @@ async fn meet(core: Rc<RefCell<Core>>, seeds: Vec<Seed>, warns: bool) {
         scheduler.wake_cron_before(cluster.next_deadline());
     }
     let core = &mut *core.borrow_mut();
-    let Core { env, cluster, node, .. } = core;
+    let Core { env, cluster, node, group, .. } = core;
+    let cluster = group.cluster().unwrap_or(cluster);
     node.seeds_due = env.bus_now() + if cluster.is_ok() { SLOW_RETRY_MS } else { RETRY_MS };
 }

@@ -4,10 +4,9 @@ use std::iter;
 
 use base::NodeId;
 use base::probe::{self, Mark};
-use cluster::{Effect, Level as ClusterLevel, SiblingMessage};
+use cluster::{Effect, SiblingMessage};
 use config::{Config, SlotBalance};
 use runtime::log;
-use runtime::log::Level;
 
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::cluster_node::maintenance::notify::{notify_of_failover, notify_of_slot_moves};
@@ -15,6 +14,7 @@ use crate::cluster_node::nodes_file::{
     Announcement, save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
 };
 use crate::core::Core;
+use crate::group;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
 use crate::pubsub::interests::Audience;
@@ -28,9 +28,11 @@ impl Core {
         if self.cluster.next_deadline() <= now {
             self.cluster.tick(now);
         }
-        self.place_node(now);
+        if !self.env.config().is_replicated() {
+            self.place_node(now);
+        }
         if self.env.index() == 0 {
-            self.node.warn_of_open_bus(&self.cluster);
+            self.node.warn_of_open_bus(self.group.cluster().unwrap_or(&self.cluster));
         }
         self.cluster_changed();
         sync_nodes_conf(self);
@@ -68,14 +70,7 @@ impl Core {
     fn apply_cluster_effect(&mut self, effect: Effect) {
         match effect {
             Effect::SaveConfig { .. } => {} // Saved above.
-            Effect::Log { level, text } => {
-                let level = match level {
-                    ClusterLevel::Verbose => Level::Verbose,
-                    ClusterLevel::Notice => Level::Notice,
-                    ClusterLevel::Warning => Level::Warning,
-                };
-                log::write(level, log::role(), &text);
-            }
+            Effect::Log { level, text } => cluster_node::log(level, &text),
             Effect::Sibling { to, message } => {
                 if let Some(core) = self.mesh.core_of(to) {
                     send_when_saved(self, core, Announcement::Cluster(Box::new(message)));
@@ -192,7 +187,7 @@ impl Core {
 
     /// Lets an outdated AOF count as current once this core has all that it needs, and so before it acknowledges a write.
     pub fn settle_loaded_aof(&mut self) {
-        if !self.cluster.may_lack_writes() {
+        if !self.cluster.may_lack_writes() && !self.group.may_lack_writes() {
             self.aof.accept_as_current();
         }
     }
@@ -268,6 +263,7 @@ impl Core {
     /// Tells the state machine how far replication has come, and who may use the bus.
     pub fn update_cluster_facts(&mut self) {
         self.cluster.set_replication(self.replication.facts());
+        group::update_facts(self);
         self.node.update_policy(&self.env, &mut self.cluster);
     }
 }

@@ -26,6 +26,7 @@ use crate::cluster_node::nodes_file::{finish_nodes_conf, synced_nodes_conf};
 use crate::connections::sockets::{self, Acceptor, Flusher};
 use crate::connections::{moves, permissions};
 use crate::core::Core;
+use crate::group;
 use crate::process::Process;
 use crate::scheduler::BACKGROUND_SLICE;
 use crate::storage::aof::commit::{close_aof, commit_aof, finish_commit_sync};
@@ -110,6 +111,7 @@ impl EventLoop {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();
         }
+        group::keep_up(core);
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
         let (has_events, has_pieces) = self.handle_completions(core);
@@ -138,7 +140,9 @@ impl EventLoop {
             tracking::broadcast(core);
         }
         core.clients.start_receives(&mut self.ring);
+        group::keep_up(core);
         self.commit(core);
+        core.replication.note_stored(&core.held_replies);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);

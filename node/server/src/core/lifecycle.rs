@@ -76,6 +76,8 @@ impl Core {
             || self.ingress.has_work()
             || self.coordinator.has_turn()
             || self.cluster.has_effects()
+            || self.group.has_work()
+            || self.replication.has_verdict(&self.held_replies)
     }
 
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A

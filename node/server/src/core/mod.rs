@@ -44,6 +44,7 @@ use crate::coordinator::Coordinator;
 use crate::core::message::Message;
 use crate::defrag::Defrag;
 use crate::eviction::Eviction;
+use crate::group::Group;
 use crate::ingress::Ingress;
 use crate::keyspace::Data;
 use crate::keyspace::watch::Watch;
@@ -99,6 +100,7 @@ pub struct Core {
     pub loading: LoadState,
     pub aof: Aof,
     pub replication: Replication,
+    pub group: Group,
     pub migration: Migration,
     pub ingress: Ingress,
     pub shutdown: CoreShutdown,
@@ -152,6 +154,7 @@ impl Core {
             defrag: Defrag::default(),
             saves: Saves::new(clock::unix_ms() / 1000),
             loading: LoadState::default(),
+            group: Group::new(&config),
             migration: Migration::default(),
             ingress: Ingress::default(),
             shutdown: CoreShutdown::default(),

@@ -6,6 +6,7 @@ use config::Config;
 
 use crate::coordinator::Turns;
 use crate::eviction::shared::SharedMemory;
+use crate::group::SharedGroup;
 use crate::propagation::journal::Journals;
 use crate::pubsub::directory::Directory;
 use crate::replication::process::ProcessReplication;
@@ -32,6 +33,8 @@ pub struct Shared {
     pub aof_progress: Arc<AofProgress>,
     /// The master and the replicas of the whole process.
     pub replication: Arc<ProcessReplication>,
+    /// The role of the process in its group.
+    pub group: SharedGroup,
     /// The state of a requested shutdown.
     pub shutdown: Shutdown,
 }
@@ -47,6 +50,7 @@ impl Shared {
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores)),
             replication: Arc::new(ProcessReplication::new(config, cores)),
+            group: SharedGroup::default(),
             shutdown: Shutdown::new(cores),
         }
     }

@@ -15,6 +15,7 @@ use crate::connections::handlers::{acl, client, connection};
 use crate::connections::permissions;
 use crate::core::Core;
 use crate::exec::multi;
+use crate::group;
 use crate::pubsub::{Kind, monitor};
 use crate::telemetry::{commandlog, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, search, storage, tracking, writes};
@@ -159,6 +160,10 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::FunctionStats => report::show(core, call),
         ServerCommand::Hello => connection::hello(core, call),
         ServerCommand::Help => help::help(call),
+        ServerCommand::GroupAdd
+        | ServerCommand::GroupCreate
+        | ServerCommand::GroupFailover
+        | ServerCommand::GroupRemove => group::handlers::group(core, call),
         ServerCommand::HotkeysGet => report::show(core, call),
         ServerCommand::HotkeysReset => hotkeys::reset(core, call),
         ServerCommand::HotkeysStart => hotkeys::start(core, call),

@@ -30,7 +30,7 @@ pub(super) fn is_undisturbed(core: &Core, slot: Slot) -> bool {
 
 /// Whether a script may need [`request_confirmations`]. It then runs as a forwarded one, even on the core of its client.
 pub(super) fn may_await_siblings(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
-    core.env.config().ringmaster.synchronous_replication
+    core.cluster.config().synchronous
         && core.env.process().core_count() > 1
         && core.scripting.keys_of(core.env.config(), command, args) == ScriptKeys::Tagged
 }
@@ -38,9 +38,7 @@ pub(super) fn may_await_siblings(core: &Core, command: CommandRef, args: &Args<'
 /// Has the reply of a forwarded script that has taken the lock wait for the in-sync replicas of all cores. Each core holds
 /// its answer until these have its writes.
 pub fn request_confirmations(core: &mut Core, context: ExecContext) {
-    if let Some(reply_seq) =
-        context.reply_seq.filter(|_| core.env.config().ringmaster.synchronous_replication)
-    {
+    if let Some(reply_seq) = context.reply_seq.filter(|_| core.cluster.config().synchronous) {
         let cores = core.all_cores();
         core.on_cores(&cores, |core| {
             answer(core, context.session, reply_seq, &confirmation(cores.len() as u16))

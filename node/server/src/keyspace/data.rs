@@ -64,7 +64,7 @@ impl Data {
             dirty: 0,
             saved: 0,
             open_handovers: 0,
-            is_imported: false,
+            is_imported: config.is_replicated() || config.master_address().is_some(),
             active_expire: true,
             swept_db: 0,
         }
@@ -104,7 +104,6 @@ impl Data {
     /// Derives the settings from a new configuration. What DEBUG has set stays. The caller must set the treatment of
     /// expired keys again.
     pub fn apply_config(&mut self, config: &Config) {
-        self.is_imported = !config.replication.replicaof.is_empty();
         let family = rdb_family(config, self.settings.family);
         let old = mem::replace(&mut self.settings, Settings { family, ..data_settings(config) });
         self.settings.limits.quicklist_packed_threshold = old.limits.quicklist_packed_threshold;
@@ -161,6 +160,10 @@ impl Data {
     #[inline]
     pub fn is_imported(&self) -> bool {
         self.is_imported
+    }
+
+    pub fn set_imported(&mut self, is_imported: bool) {
+        self.is_imported = is_imported;
     }
 
     /// The number of changes since the last save.

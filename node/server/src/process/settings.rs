@@ -130,7 +130,9 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         manual_failover_timeout: c.manual_failover_timeout,
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
-        synchronous: config.ringmaster.synchronous_replication,
+        synchronous: config.ringmaster.synchronous_replication && !config.is_replicated(),
+        is_group: false,
+        warns_of_placement: !config.is_replicated(),
         writes_across_cores: config.ringmaster.synchronous_replication_cross_slot,
         has_aof: config.persistence.appendonly,
         standard_elections: false,

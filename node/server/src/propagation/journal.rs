@@ -243,6 +243,11 @@ impl Journal {
         !self.records.is_empty() || self.is_broken
     }
 
+    /// The number of records that were published.
+    pub fn published(&self) -> u64 {
+        self.published
+    }
+
     /// Whether the history has broken since the last call.
     pub fn take_break(&mut self) -> bool {
         mem::take(&mut self.is_broken)

@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
-use crate::replication::replicas::{Filter, NODE_CAPABILITY, Replica, ReplicaState};
+use crate::replication::replicas::{Filter, MEMBER_CAPABILITY, NODE_CAPABILITY, Replica, ReplicaState};
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
@@ -23,6 +23,7 @@ const MAY_BE_STALE: Error = Error::new("LOADING Can't SYNC while a replica may h
 
 const NO_MASTER_LINK: Error = Error::new("NOMASTERLINK Can't SYNC while not connected with my master");
 
+const NOT_LEADING: Error = Error::new("NOMASTERLINK Can't SYNC while not the master of the group");
 const PENDING_OUTPUT: Error = Error::new("ERR SYNC and PSYNC are invalid with pending output");
 
 const FILTER_NEEDS_EOF: Error = Error::new("ERR Filtered replica requires EOF capability");
@@ -121,6 +122,9 @@ fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scop
     if replica.is_own_process {
         return Err(OWN_PROCESS);
     }
+    if !core.group.may_feed(replica.is_member) {
+        return Err(NOT_LEADING);
+    }
     // Each core has all functions, but only its own keys.
     let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
     if wants_all && is_whole(&core.cluster) {
@@ -166,6 +170,7 @@ pub(super) fn take_acknowledgement(
     }
     if scope == Scope::Process {
         core.replication.process.with(|shared| {
+            shared.confirm(core.env.bus_now());
             shared
                 .take_waiting_cores()
                 .for_each(|core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged))
@@ -267,6 +272,9 @@ fn configure(replica: &mut Replica, option: &[u8], value: &[u8]) -> Result<(), E
         b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica.supports_new_id = true,
         b"capa" if let Some(id) = value.strip_prefix(NODE_CAPABILITY.as_bytes()) => {
             replica.node = NodeId::from_bytes(id).ok();
+        }
+        b"capa" if let Some(id) = value.strip_prefix(MEMBER_CAPABILITY.as_bytes()) => {
+            (replica.node, replica.is_member) = (NodeId::from_bytes(id).ok(), true);
         }
         // This master does not use other capabilities.
         b"capa" => {}

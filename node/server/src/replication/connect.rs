@@ -70,9 +70,11 @@ impl Replication {
         let announced = config.replica_announce_port.of_core(usize::from(env.index()));
         let (plain, tls) = (env.port(), env.tls_port());
         let own = if env.config().tls.replication && tls != 0 { tls } else { plain };
+        let uses_own_password = env.config().is_replicated() && config.masterauth.is_empty();
         ReplicaInfo {
             user: config.masteruser.clone(),
-            password: config.masterauth.clone(),
+            password: if uses_own_password { &env.config().security.requirepass } else { &config.masterauth }
+                .clone(),
             port: if announced != 0 { announced } else { own },
             ip: config.replica_announce_ip.clone(),
             version: SPEAKS_VERSION.to_owned(),

@@ -51,6 +51,7 @@ impl Replication {
         let (now_ms, ttl_s) = (env.now_ms(), env.config().replication.repl_backlog_ttl);
         match scope {
             Scope::Core => !self.is_replica() && self.stream.free_idle_backlog(now_ms, ttl_s),
+            Scope::Process if env.config().is_replicated() => false,
             Scope::Process => self
                 .process
                 .with(|shared| shared.source.is_none() && shared.stream.free_idle_backlog(now_ms, ttl_s)),

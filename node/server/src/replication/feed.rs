@@ -184,12 +184,14 @@ fn queue_replicas(core: &mut Core) {
     }
     let has_news = std::mem::take(&mut replication.has_process_news);
     if std::mem::take(&mut replication.serves_process) || has_news || replication.is_polling {
-        queue_process_replicas(core, has_news, asks);
+        let is_awaited = replication.process.clear_until().is_some();
+        queue_process_replicas(core, has_news, asks, is_awaited);
     }
 }
 
 /// The same for the stream of the process, by the rules of `senders`. News that `is_urgent` does not wait for a poll.
-fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool) {
+/// Nobody polls while every change `is_awaited` by replies.
+fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_awaited: bool) {
     let (Replication { process, is_polling, core: core_index, .. }, now) =
         (&mut core.replication, Instant::now());
     let mut wake = |core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged);
@@ -200,7 +202,7 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool) {
         let change = replicas.changes;
         for replica in replicas.connections_mut() {
             if replica.core == *core_index {
-                replica.attention.look(now, is_polling);
+                replica.attention.look(now, !is_awaited, is_polling);
                 match replica.stage {
                     ReplicaState::Dropped => core.clients.close(replica.index),
                     _ => core.clients.queue_flush(replica.index),

@@ -5,6 +5,7 @@ use resp::parse_integer;
 
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::group::{self, handlers::IN_GROUP};
 use crate::ingress::follow;
 use crate::replication::accept::{accept_replica, take_acknowledgement};
 use crate::replication::info::role_report;
@@ -40,6 +41,9 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     let is_no_one = call.args.is(1, "no") && call.args.is(2, "one");
     let address = if is_no_one { None } else { Some(address(call, 1)?) };
+    if core.env.config().is_replicated() {
+        return group::handlers::set_source(core, address).map(|()| call.client.reply_mut().ok());
+    }
     let (is_failing_over, master) =
         core.shared.replication.with(|shared| (shared.failover().is_some(), shared.master()));
     if is_failing_over {
@@ -59,6 +63,9 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 pub fn failover(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !core.coordinator.is_open() {
         return Err(NO_FAILOVER);
+    }
+    if core.env.config().is_replicated() {
+        return Err(IN_GROUP);
     }
     let is_abort = call.args.len() == 2 && call.args.is(1, "abort");
     follow::fail_over(core, if is_abort { None } else { Some(failover_plan(call)?) })?;
@@ -93,6 +100,9 @@ pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         return Ok(());
     }
     if args.is(3, "failover") && call.client.is_ingress() {
+        if core.env.config().is_replicated() {
+            return Err(IN_GROUP);
+        }
         core.shared.replication.with(|shared| shared.check_takeover(args[1]))?;
         follow::take_over(core)?;
     }
@@ -183,7 +193,7 @@ fn is_bystander(core: &Core, call: &Call<'_>) -> bool {
 }
 
 fn is_replica(core: &Core, call: &Call<'_>) -> bool {
-    let follows = !core.env.config().replication.replicaof.is_empty();
+    let follows = core.data.is_imported();
     // A core that was a master while the client was connected may have lost its writes. The client's own core knows since
     // when that is. The others cover a demotion while the command is on its way.
     let since_ms = if call.client.is_internal() {

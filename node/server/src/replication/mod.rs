@@ -53,10 +53,14 @@ pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{fill_replica, push_stream, replica_output_limit};
+pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;
 pub use role::{follow, unfollow};
 pub use stream::Stream;
-pub use synchronous::{await_end_of_lease, confirm_writes, give_up_lease, report_pause, stop_confirming};
+pub use synchronous::process::{Leader, ask_for_round, has_settled_replies};
+pub use synchronous::{
+    Joining, await_end_of_lease, confirm_writes, give_up_lease, report_pause, stop_confirming,
+};
 pub use upstream::{Link, MasterReport};
 pub use waits::{Wait, WaitKind, answer_wait, answer_waits, refuse_wait};
 
@@ -67,6 +71,7 @@ use crate::replication::full_sync::FullSyncs;
 use crate::replication::process::ProcessReplication;
 use crate::replication::replicas::Replicas;
 use crate::replication::synchronous::Synchronous;
+use crate::replication::synchronous::process::Unconfirmed;
 use crate::replication::upstream::Upstream;
 use crate::replication::waits::Waits;
 
@@ -109,6 +114,8 @@ pub struct Replication {
     waits: Waits,
     /// Set while this master replicates synchronously.
     synchronous: Option<Box<Synchronous>>,
+    /// The same in a group.
+    unconfirmed: Unconfirmed,
     /// Commands were written to the stream since the replicas were last asked to confirm it.
     has_new_writes: bool,
     /// The replies that have not left can no longer be confirmed.
@@ -151,6 +158,7 @@ impl Replication {
             inbound: Inbound::default(),
             waits: Waits::default(),
             synchronous: None,
+            unconfirmed: Unconfirmed::default(),
             has_new_writes: false,
             has_lost_replies: false,
             open_offers: Vec::new(),

@@ -7,6 +7,8 @@ use crate::replication::senders::Attention;
 
 /// A replica tells its node ID after this prefix, as a capability, which other servers ignore.
 pub const NODE_CAPABILITY: &str = "node:";
+/// The same for the member of a group.
+pub const MEMBER_CAPABILITY: &str = "member:";
 
 /// A replica that is fit for the in-sync set ends its acknowledgements with this option, which other servers ignore.
 pub const SYNCHRONOUS: &str = "SYNCHRONOUS";
@@ -52,6 +54,8 @@ pub struct Replica {
     pub(super) stage: ReplicaState,
     /// The node ID that it announced.
     pub(super) node: Option<NodeId>,
+    /// That is the ID of a member of a group.
+    pub(super) is_member: bool,
     /// The port it announced; 0 if none.
     pub(super) port: u16,
     /// The address it announced, or that of its socket.
@@ -94,6 +98,7 @@ impl Replica {
             id: client.id(),
             stage: ReplicaState::Handshake,
             node: None,
+            is_member: false,
             port: 0,
             ip: ip.trim_matches(['[', ']']).to_owned(),
             supports_eof_marker: false,

@@ -34,9 +34,10 @@ impl Attention {
     }
 
     /// The sender looks at the stream, and begins to poll if that pays.
-    pub(super) fn look(&mut self, now: Instant, is_polling: &mut bool) {
+    pub(super) fn look(&mut self, now: Instant, may_poll: bool, is_polling: &mut bool) {
         if let Some((_, since)) = self.unseen.take() {
-            *is_polling |= self.found_at.replace(now).is_some_and(|before| since < before + POLL / 2);
+            *is_polling |=
+                may_poll && self.found_at.replace(now).is_some_and(|before| since < before + POLL / 2);
         }
         self.is_polling = *is_polling;
     }

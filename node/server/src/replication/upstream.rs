@@ -79,6 +79,11 @@ impl MasterReport {
         }
     }
 
+    /// When its stream was last read; 0 if never.
+    pub fn last_seen_ms(&self) -> u64 {
+        if self.link.is_up() { self.heard_ms } else { self.down_since_ms }
+    }
+
     /// Whether the link is up, or has been.
     pub fn has_been_up(&self) -> bool {
         self.link.is_up() || self.down_since_ms != 0
@@ -149,7 +154,7 @@ impl Upstream {
 
     /// When the master was last heard, to judge the age of this node's data.
     pub fn last_seen_ms(&self) -> u64 {
-        if self.is_up() { self.source.master.heard_ms } else { self.source.master.down_since_ms }
+        self.source.master.last_seen_ms()
     }
 }
 

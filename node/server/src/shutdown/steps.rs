@@ -38,6 +38,15 @@ pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>)
                 return leave_cluster(core, plan);
             }
         }
+        Step::FailingOver { plan, step_end_ms } if core.env.config().is_replicated() => {
+            if now_ms >= step_end_ms || core.group.has_left() {
+                // The requests that a replica has relayed get their replies.
+                let step_end_ms =
+                    if core.group.role().serves() { 0 } else { plan.until_ms.min(now_ms + REDIRECT_MS) };
+                core.shutdown.enter(Step::Redirecting { plan, step_end_ms });
+                core.scheduler.keep_awake();
+            }
+        }
         Step::FailingOver { plan, step_end_ms } => {
             if core.cluster.myself().is_replica() {
                 probe::mark(Mark::ShutdownHandsOver);
@@ -99,10 +108,11 @@ fn leave_cluster(core: &mut Core, plan: Plan) -> Option<Action> {
     let (config, now_ms) = (core.env.config(), core.env.now_ms());
     let is_requested = plan.has(flag::FAILOVER) && !core.loading.is_loading();
     let fails_over = is_requested || (config.ringmaster.shutdown_failover && now_ms < plan.until_ms);
-    core.cluster.leave(fails_over, core.env.bus_now());
+    let (now, leaves_group) = (core.env.bus_now(), config.is_replicated());
+    core.group.cluster_mut().unwrap_or(&mut core.cluster).leave(fails_over, now);
     core.scheduler.keep_awake();
     core.scheduler.wake_cron();
-    if !core.cluster.awaits_successor() {
+    if !core.cluster.awaits_successor() && !(leaves_group && (is_requested || now_ms < plan.until_ms)) {
         return Some(Action::PauseWrites(plan));
     }
     let timeout_at = now_ms + config.cluster.manual_failover_timeout;
@@ -114,7 +124,7 @@ fn leave_cluster(core: &mut Core, plan: Plan) -> Option<Action> {
 /// Stays in the cluster after a cancelled shutdown.
 pub fn stay(core: &mut Core) {
     core.shutdown.enter(Step::None);
-    core.cluster.stay();
+    core.bus_cluster().stay();
 }
 
 fn waits_for_replicas(core: &Core, plan: Plan) -> bool {
@@ -145,7 +155,7 @@ pub fn saves_at_end(core: &Core, plan: Plan) -> bool {
 /// Logs the replicas that lag behind. Returns false if SAFE forbids this core to exit.
 pub fn may_exit(core: &Core, plan: Plan) -> bool {
     core.replication.log_lagging_replicas(core.env.now_ms());
-    let is_needed = plan.has(flag::SAFE) && core.cluster.myself().is_voter();
+    let is_needed = plan.has(flag::SAFE) && core.cluster.myself().is_voter() && core.group.role().serves();
     if is_needed {
         warning!("This master still has slots, so it is not SAFE to exit.");
     }

@@ -50,6 +50,7 @@ pub enum Section {
     Errorstats,
     Latencystats,
     Cluster,
+    Group,
     Health,
     Keyspace,
     Keysizes,
@@ -82,6 +83,7 @@ const SECTIONS: &[(Section, &str, ShownWhen)] = &[
     (Section::Errorstats, "Errorstats", ShownWhen::ByDefault),
     (Section::Latencystats, "Latencystats", ShownWhen::WithAll),
     (Section::Cluster, "Cluster", ShownWhen::ByDefault),
+    (Section::Group, "Group", ShownWhen::ByDefault),
     (Section::Health, "Health", ShownWhen::WithAll),
     (Section::Keyspace, "Keyspace", ShownWhen::ByDefault),
     (Section::Keysizes, "Keysizes", ShownWhen::WithAll),
@@ -98,6 +100,7 @@ enum Part {
     Verdicts(Verdicts),
     Databases(DatabaseSizes),
     KeySizes(KeySizes),
+    Lines(Vec<(String, String)>),
     /// One that describes the whole process already.
     Complete(Box<Part>),
 }
@@ -134,6 +137,9 @@ impl Info {
     pub fn write(&self, percentiles: &[f64], reply: &mut Reply) {
         let mut text = String::with_capacity(8 << 10);
         for (title, parts) in &self.0 {
+            if matches!(&parts[..], [Part::Lines(lines)] if lines.is_empty()) {
+                continue;
+            }
             let gap = if text.is_empty() { "" } else { "\r\n" };
             let _ = write!(text, "{gap}# {title}\r\n");
             parts.iter().for_each(|part| part.write(percentiles, &mut text));
@@ -187,6 +193,7 @@ impl Section {
             Section::Errorstats => return vec![Part::Errors(core.telemetry.errors())],
             Section::Latencystats => return vec![Part::Latencies(core.telemetry.latencies(&core.env))],
             Section::Cluster => cluster_node::info::add_cluster(&core.env, for_ingress, &mut fields),
+            Section::Group => return vec![Part::Lines(core.shared.group.report())],
             Section::Health => return vec![Part::Verdicts(health::verdicts(core))],
             Section::Keyspace => {
                 return vec![Part::Databases(core.data.database_sizes(&core.env, &core.cluster))];
@@ -201,7 +208,7 @@ impl Section {
 /// Section Clients, in the order of Redis.
 fn add_clients(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
     connections::info::add_connected(totals, fields);
-    cluster_node::info::add_connections(&core.cluster, fields);
+    cluster_node::info::add_connections(core.group.cluster().unwrap_or(&core.cluster), fields);
     connections::info::add_usage(core, totals, fields);
     core.tracking.add_clients(fields);
     core.pubsub.add_clients(fields);
@@ -231,7 +238,7 @@ fn add_stats(core: &Core, fields: &mut Fields) {
 impl Part {
     fn merge(&mut self, other: Part) {
         match (self, other) {
-            (Part::Complete(_), _) => {}
+            (Part::Complete(_) | Part::Lines(_), _) => {}
             (Part::Commands(own), Part::Commands(more)) | (Part::Latencies(own), Part::Latencies(more)) => {
                 merge_commands(own, more)
             }
@@ -255,6 +262,9 @@ impl Part {
             Part::Verdicts(verdicts) => verdicts.write(text),
             Part::Databases(databases) => databases.write(text),
             Part::KeySizes(sizes) => sizes.write(text),
+            Part::Lines(lines) => {
+                lines.iter().for_each(|(name, value)| _ = write!(text, "{name}:{value}\r\n"))
+            }
             Part::Complete(part) => part.write(percentiles, text),
         }
     }

@@ -99,7 +99,7 @@ pub fn hello(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     call.client.reply_mut().proto = proto;
     let Core { env, cluster, .. } = &*core;
     let is_replica = match call.client.is_ingress() {
-        true => first_replica_core(cluster).is_some() || env.config().master_address().is_some(),
+        true => first_replica_core(cluster).is_some() || core.data.is_imported(),
         false => cluster.myself().is_replica(),
     };
     let (id, role) = (call.client.id(), if is_replica { "replica" } else { "master" });

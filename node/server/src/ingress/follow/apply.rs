@@ -69,6 +69,10 @@ pub(super) fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
 pub(super) fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Ended>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
     let are_sorted = confirm_owners(core, &parts, stream)?;
+    // The acknowledgement waits for the AOFs as a reply of this core would.
+    if super::link::confirms(core) && parts.iter().any(|(_, range)| !range.is_empty()) {
+        core.coordinator.tie_own_log();
+    }
     let mut failures = Vec::new();
     with_expired_keys(core, ExpiredKeys::Keep, |core| {
         core.begin_batch();

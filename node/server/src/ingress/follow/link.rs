@@ -2,10 +2,12 @@
 
 use std::cell::RefCell;
 use std::convert::Infallible;
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use replication::{ReplicaInfo, SyncReply};
+use runtime::executor;
 
 use crate::core::Core;
 use crate::ingress::follow::apply::{apply, parse};
@@ -14,7 +16,7 @@ use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::{install, not_whole};
 use crate::ingress::follow::{shared, with_cores};
 use crate::replication::process::{Failover, Shared, is_whole};
-use crate::replication::{Connection, Ended, Link, LinkTask, Scope, ack_command};
+use crate::replication::{Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command};
 use crate::storage::{StagedLoad, record_applied};
 
 /// Bytes per read and core. All cores are held while the commands of one read run.
@@ -26,13 +28,34 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The time between two acknowledgements while the master waits for an fsync.
 const FSYNC_POLL: Duration = Duration::from_millis(5);
 
+/// The first pause of a member between two attempts. Its new master needs a moment to lead.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+
 /// Follows the master with this `id` until it is replaced.
 pub(super) async fn run(core: Rc<RefCell<Core>>, id: u64) {
     let task = LinkTask::new(&core, Scope::Process, id);
+    let mut pause = if is_member(&core.borrow()) { FIRST_PAUSE } else { INTERVAL };
     while link(&task).await.is_err_and(|ended| task.goes_on_after(&ended)) {
         end_failover(&core, false).await;
-        task.pause().await;
+        executor::with_timeout(pause, task.pause()).await;
+        pause = INTERVAL.min(pause * 3 / 2);
     }
+}
+
+/// Whether the link leads to the master of this process's group.
+fn is_member(core: &Core) -> bool {
+    core.group.follower_id().is_some()
+}
+
+/// Waits until that master answers on the bus. Another server may have its address by now.
+async fn await_master(task: &LinkTask<'_>) -> Result<(), Ended> {
+    let mut pause = FIRST_PAUSE;
+    while task.core().borrow().group.cluster().is_some_and(|cluster| !cluster.trusts_master_address(0)) {
+        executor::sleep(pause).await;
+        pause = (pause * 2).min(INTERVAL / 10);
+        task.with_source(|_| ())?;
+    }
+    Ok(())
 }
 
 async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
@@ -41,6 +64,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
         return Err(not_whole());
     }
     let (tls, cores) = (core.borrow().tls.to_master(), core.borrow().env.process().core_count());
+    await_master(task).await?;
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
     let greeting = greeting(&core.borrow());
     let (position, answer) = (greeting.resume, connection.shake_hands(greeting).await?);
@@ -51,6 +75,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
             is_unchanged.then(|| shared.resume(id)).ok_or(Ended::Broken("the keys have changed".to_owned()))
         })?,
         SyncReply::Full { place, payload } => {
+            await_master(task).await?;
             let install = async |mut staged: StagedLoad| {
                 let db = staged.stream_db();
                 change_keys(task, |core| install(core, &mut staged), |shared| shared.restart(place, db)).await
@@ -72,7 +97,18 @@ fn greeting(core: &Core) -> ReplicaInfo {
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0);
     // By this a core of the same process refuses to be the master.
     let capability = core.env.process().run_id().to_owned();
-    ReplicaInfo { port, resume, capability, fails_over: failover == Some(Failover::InProgress), ..own }
+    let (capability, password) = match core.group.follower_id() {
+        Some(id) => (format!("{MEMBER_CAPABILITY}{id}"), own.password.clone()),
+        None => (capability, config.replication.masterauth.clone()),
+    };
+    ReplicaInfo {
+        port,
+        resume,
+        capability,
+        password,
+        fails_over: failover == Some(Failover::InProgress),
+        ..own
+    }
 }
 
 /// Applies the stream, and appends it to that of the process.
@@ -90,11 +126,23 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
+            if confirms(&core.borrow()) {
+                let mut is_first = true;
+                poll_fn(|context| {
+                    core.borrow_mut().replication.poll_stored(std::mem::take(&mut is_first), context)
+                })
+                .await;
+            }
             let ack = acks.next(&mut core.borrow_mut(), is_asked);
             connection.write(&ack).await?;
         }
         connection.read_within(acks.time_to_next()).await.transpose()?;
     }
+}
+
+/// Whether the replies of the master may wait for the acknowledgements.
+pub(super) fn confirms(core: &Core) -> bool {
+    core.env.config().ringmaster.synchronous_replication && is_member(core)
 }
 
 /// Runs `change` in a cross-core transaction, until it has a result. In the same transaction, `record` tells the stream of
@@ -122,6 +170,8 @@ async fn change_keys(
 #[derive(Default)]
 struct Acks {
     last: Option<Instant>,
+    /// When the cores were last asked about their AOFs.
+    looked: Option<Instant>,
     /// The offset at which it has last asked.
     asked: u64,
     /// The offset up to which the AOFs of all cores are synced; `None` while they are not on.
@@ -142,7 +192,9 @@ impl Acks {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
         self.note_fsyncs(core, offset);
         (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(Instant::now()));
-        ack_command(offset, self.synced, false)
+        // Until its first AOF is written, a restart would bring back what the process had before the full sync.
+        let awaits_aof = core.env.config().persistence.appendonly && self.synced.is_none();
+        ack_command(offset, self.synced, confirms(core) && !awaits_aof)
     }
 
     /// Finds out how far the AOFs are synced. `offset` is the present one.
@@ -150,9 +202,11 @@ impl Acks {
         if !core.env.config().persistence.appendonly {
             return (self.synced, self.awaited) = (None, None);
         }
-        if self.synced == Some(offset) || core.begin_cross_core(true).is_err() {
+        let is_early = confirms(core) && self.looked.is_some_and(|at| at.elapsed() < FSYNC_POLL);
+        if self.synced == Some(offset) || is_early || core.begin_cross_core(true).is_err() {
             return;
         }
+        self.looked = Some(Instant::now());
         let positions = core.on_cores(&core.all_cores(), |core| aof_positions(core));
         core.end_cross_core(false);
         let Some((written, synced)) = positions.into_iter().collect::<Option<(Vec<u64>, Vec<u64>)>>() else {

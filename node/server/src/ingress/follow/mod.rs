@@ -19,7 +19,7 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 
 use ::commands::{CommandResult, Error};
-use config::Config;
+
 pub use failover::fail_over;
 use runtime::executor;
 use runtime::log::notice;
@@ -38,7 +38,7 @@ const NOT_WHOLE: Error = Error::new(
      cluster, use CLUSTER FAILOVER",
 );
 
-const BUSY: Error =
+pub const BUSY: Error =
     Error::new("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
 
 /// Within a cross-core transaction: follows the server at `address` from now on, or none.
@@ -70,7 +70,7 @@ fn shared<R>(core: &Core, work: impl FnOnce(&mut Shared) -> R) -> R {
 }
 
 /// Whether a script is suspended, or has left its slot and waits for the lock.
-fn is_any_core_busy(core: &mut Core) -> bool {
+pub fn is_any_core_busy(core: &mut Core) -> bool {
     let is_busy =
         |core: &mut Core| core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
     core.on_cores(&core.all_cores(), is_busy).contains(&true)
@@ -89,6 +89,19 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
         config.replication.replicaof = words.collect();
         Ok::<_, Infallible>(config)
     });
+    change_source(core, address.is_some(), address);
+    core.on_cores(&core.all_cores(), |core| core.adopt_config(version, config.clone()));
+}
+
+/// The same for the member of a group. Without a `source`, it takes writes only if it `leads`.
+pub fn switch_member(core: &mut Core, source: Option<Address>, leads: bool, had_led: bool) {
+    if had_led && !leads {
+        core.replication.change_process(Shared::drop_replicas);
+    }
+    change_source(core, source.is_some() || !leads, source);
+}
+
+fn change_source(core: &mut Core, is_imported: bool, address: Option<Address>) {
     // What was written so far belongs to the old history.
     core.publish_journal();
     core.publish_transaction();
@@ -98,8 +111,9 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
     }
     let (source, now_ms) = (address.map(Source::new), core.env.now_ms());
     let id = source.as_ref().map(|source| source.id);
-    core.replication.change_process(|shared| shared.set_source(source, now_ms));
-    core.on_cores(&core.all_cores(), |core| adopt_role(core, version, config.clone()));
+    let is_promoted = core.data.is_imported() && !is_imported;
+    core.replication.change_process(|shared| shared.set_source(source, is_promoted, now_ms));
+    core.on_cores(&core.all_cores(), |core| adopt_role(core, is_imported));
     id.into_iter().for_each(|id| core.spawn(move |core| link::run(core, id)));
 }
 
@@ -117,7 +131,7 @@ pub fn take_over(core: &mut Core) -> CommandResult {
 }
 
 /// Runs `work` in a cross-core transaction, again and again until it has a result.
-async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core) -> Option<R>) -> R {
+pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core) -> Option<R>) -> R {
     loop {
         let mut try_once = |core: &mut Core| {
             core.env.update_clock();
@@ -133,13 +147,16 @@ async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core) -> 
     }
 }
 
-/// Takes the configuration in which `replicaof` has changed. A core that gets a new master ends its clients' waits.
-fn adopt_role(core: &mut Core, version: u64, config: Config) {
-    if !config.replication.replicaof.is_empty() {
+/// A core that gets a new master ends its clients' waits.
+fn adopt_role(core: &mut Core, is_imported: bool) {
+    if is_imported {
         blocking::end_all_waits(core, &ROLE_CHANGED);
         let waiting: Vec<_> = core.replication.waits().iter().map(|wait| wait.session).collect();
         waiting.into_iter().for_each(|session| _ = replication::refuse_wait(core, session, ROLE_CHANGED));
     }
-    core.adopt_config(version, config);
+    core.close_gate();
+    core.data.set_imported(is_imported);
+    core.update_recording();
+    core.update_expired_keys_mode();
     core.publish_obstacles();
 }

@@ -29,7 +29,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
     let here = owners.iter().take_while(|core| **core == own).count();
     if admission::process_refuses_commands(core)
         || admission::refuses_commands(core)
-        || core.env.config().ringmaster.synchronous_replication
+        || core.cluster.config().synchronous
         || core.env.process().any_core_holds_writes()
         || admission::check_owner(core, Demand::request(command, command.flags), false).is_err()
         || here == 0 && core.data.keys().total_in_slot(key_slot(keys[0])) > 0

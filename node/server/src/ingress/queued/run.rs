@@ -28,7 +28,7 @@ fn can_run(core: &Core) -> Admits {
     if core.pause.until_ms(core.env.now_ms()).is_some() {
         Admits::Messages
     // A lease can end at any moment, so synchronous replication allows no promise to a transaction.
-    } else if core.env.config().ringmaster.synchronous_replication || core.loading.is_loading() {
+    } else if core.cluster.config().synchronous || core.loading.is_loading() {
         Admits::Commands
     } else {
         Admits::Writes

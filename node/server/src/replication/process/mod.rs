@@ -28,6 +28,7 @@ use crate::propagation::batch::DatabaseSpan;
 use crate::propagation::journal::{Journal, Journals};
 use crate::replication::replicas::Replica;
 use crate::replication::stream::GET_ACK;
+use crate::replication::synchronous::process::Confirmation;
 use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
 
 /// A host and a port.
@@ -119,6 +120,10 @@ pub struct Shared {
     pub(super) failover: Option<Failover>,
     /// The offset behind the last write. What follows only serves the stream itself.
     end_of_writes: u64,
+    /// Set while the process replicates synchronously.
+    pub(super) confirmation: Option<Confirmation>,
+    /// Keys have changed since its last round began.
+    pub(super) has_new_writes: bool,
     /// The cores whose clients wait for the next acknowledgement.
     waiting_cores: Vec<u16>,
 }
@@ -134,6 +139,8 @@ pub struct ProcessReplication {
     good_replicas: AtomicU32,
     backlog_memory: AtomicU64,
     series: AtomicU64,
+    /// `u64::MAX` for none.
+    clear_until: AtomicU64,
     /// When a core that had taken writes last became a replica in the cluster; Unix time in ms.
     demotion_ms: AtomicU64,
 }
@@ -141,7 +148,7 @@ pub struct ProcessReplication {
 impl ProcessReplication {
     /// For a process that starts with `config`.
     pub fn new(config: &Config, cores: usize) -> ProcessReplication {
-        let source = config.master_address().map(|address| Source {
+        let source = config.master_address().filter(|_| !config.is_replicated()).map(|address| Source {
             id: 0,
             master: MasterReport::new(address),
             socket: None,
@@ -155,6 +162,7 @@ impl ProcessReplication {
             good_replicas: AtomicU32::new(0),
             backlog_memory: AtomicU64::new(0),
             series: AtomicU64::new(0),
+            clear_until: AtomicU64::new(u64::MAX),
             demotion_ms: AtomicU64::new(0),
             shared: Mutex::new(Shared {
                 stream,
@@ -162,6 +170,8 @@ impl ProcessReplication {
                 source,
                 failover: None,
                 end_of_writes: 0,
+                confirmation: None,
+                has_new_writes: false,
                 waiting_cores,
             }),
         }
@@ -177,12 +187,13 @@ impl ProcessReplication {
     }
 
     /// Copies what the cores read without the lock.
-    fn publish(&self, Shared { stream, source, .. }: &Shared) {
+    fn publish(&self, shared @ Shared { stream, source, .. }: &Shared) {
+        self.clear_until.store(shared.clear_until().unwrap_or(u64::MAX), Relaxed);
         let has_replicas = stream.replicas.connections().next().is_some();
         self.is_used.store(stream.backlog.is_some() || source.is_some() || has_replicas, Relaxed);
         self.has_backlog.store(stream.backlog.is_some(), Relaxed);
         self.is_link_up.store(source.as_ref().is_some_and(|source| source.master.link.is_up()), Relaxed);
-        self.good_replicas.store(stream.replicas.good(), Relaxed);
+        self.good_replicas.store(shared.in_sync_replicas().unwrap_or(stream.replicas.good()), Relaxed);
         self.backlog_memory.store(stream.memory(), Relaxed);
     }
 
@@ -194,6 +205,12 @@ impl ProcessReplication {
     /// Whether the stream must get every write.
     pub fn has_backlog(&self) -> bool {
         self.has_backlog.load(Relaxed)
+    }
+
+    /// See [`Shared::clear_until`].
+    #[inline]
+    pub(super) fn clear_until(&self) -> Option<u64> {
+        Some(self.clear_until.load(Relaxed)).filter(|end| *end != u64::MAX)
     }
 
     pub(super) fn is_link_up(&self) -> bool {
@@ -231,6 +248,7 @@ impl ProcessReplication {
 impl Shared {
     fn feed(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
         self.stream.feed(parts, span);
+        self.has_new_writes = true;
         self.end_of_writes = self.stream.offset();
     }
 
@@ -272,6 +290,7 @@ impl Shared {
 
     /// The same, and has all replicas synchronize again.
     pub fn break_history(&mut self) {
+        self.has_new_writes = true;
         self.change_id();
         self.stream.replicas.drop_all();
         self.source.iter_mut().for_each(|source| _ = source.disconnect());
@@ -335,13 +354,23 @@ impl Shared {
         self.source.as_mut().is_some_and(Source::disconnect)
     }
 
+    pub fn offset(&self) -> u64 {
+        self.stream.offset()
+    }
+
+    /// Has the replicas look for their master again.
+    pub fn drop_replicas(&mut self) {
+        self.stream.replicas.drop_all();
+    }
+
     /// Follows another master, or none. Replicas stay connected until they must learn a new replication ID.
-    pub fn set_source(&mut self, source: Option<Source>, now_ms: u64) {
+    pub fn set_source(&mut self, source: Option<Source>, is_promoted: bool, now_ms: u64) {
         self.disconnect_master();
         if source.is_some() {
             self.undo_promotion();
         }
-        if std::mem::replace(&mut self.source, source).is_some() && self.source.is_none() {
+        self.source = source;
+        if is_promoted {
             self.stream.promote(now_ms);
             self.stream.replicas.drop_all();
             self.end_of_writes = self.stream.offset();

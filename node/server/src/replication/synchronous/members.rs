@@ -24,7 +24,7 @@ pub(super) struct Review<'a> {
 
 /// The replicas that are about to join.
 #[derive(Default)]
-pub(super) struct Joining {
+pub struct Joining {
     /// Those that replies wait for, with the offsets that they must reach.
     goals: BTreeMap<NodeId, u64>,
     /// A replica with this offset is close behind.

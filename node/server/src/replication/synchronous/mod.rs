@@ -7,8 +7,11 @@
 //! A reply that cannot be confirmed must not leave at all, so its client is closed. That happens when the master is
 //! replaced, and when it is *cut off*: it has waited twice the timeout, because the voters have not accepted the removal
 //! either. It then refuses commands on keys, and these refusals need not wait.
+//!
+//! This file does that for the stream of a core, and `process` for the master of a group.
 
 mod members;
+pub(super) mod process;
 mod rounds;
 
 use std::collections::BTreeSet;
@@ -18,7 +21,8 @@ use base::probe::{self, Mark};
 use cluster::Cluster;
 use runtime::log::warning;
 
-use self::members::{Joining, Review};
+pub use self::members::Joining;
+use self::members::Review;
 use self::rounds::{Rounds, SILENCE_MS};
 use crate::client::held_replies::Source;
 use crate::connections::sockets::drop_unconfirmed_replies;
@@ -86,18 +90,16 @@ impl Replication {
 /// Called once per iteration, after its commands and before its replies are sent.
 #[inline]
 pub fn confirm_writes(core: &mut Core) {
-    let Core { env, replication, .. } = core;
-    if !env.config().ringmaster.synchronous_replication
-        && replication.synchronous.is_none()
-        && !replication.has_lost_replies
-    {
+    if core.replication.synchronous.is_none() {
+        process::confirm_replies(core);
+    }
+    let Core { cluster, replication, .. } = core;
+    if !cluster.config().synchronous && replication.synchronous.is_none() && !replication.has_lost_replies {
         return;
     }
     advance_confirmation(core);
     if std::mem::take(&mut core.replication.has_lost_replies) {
-        let Core { data, scripting, .. } = &*core;
-        let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
-        drop_unconfirmed_replies(core, &unfinished);
+        drop_replies(core);
     }
     if core.cluster.awaits_pause() {
         report_pause(core);
@@ -107,10 +109,16 @@ pub fn confirm_writes(core: &mut Core) {
     }
 }
 
+fn drop_replies(core: &mut Core) {
+    let Core { data, scripting, .. } = &*core;
+    let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
+    drop_unconfirmed_replies(core, &unfinished);
+}
+
 /// Whether this core has keys that it must protect. An empty node that is about to join or to become a replica has none.
 fn must_confirm(core: &Core) -> bool {
     let (cluster, myself) = (&core.cluster, core.cluster.myself());
-    core.env.config().ringmaster.synchronous_replication
+    core.cluster.config().synchronous
         && myself.is_master()
         && (myself.is_voter() || cluster.has_replicas() || cluster.has_open_slots())
 }

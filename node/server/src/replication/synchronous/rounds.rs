@@ -49,7 +49,7 @@ impl Rounds {
     /// Sets the time. It must have been read after the commands whose replies are asked about.
     pub(super) fn set_time(&mut self, now: u64) {
         self.running_ms += now.saturating_sub(self.now).min(STALL_MS);
-        self.now = now;
+        self.now = self.now.max(now);
     }
 
     /// Begins a round that ends at `offset`.
@@ -64,6 +64,11 @@ impl Rounds {
     /// Whether the newest round is too old to give a lease for what is read now.
     pub(super) fn is_renewal_due(&self) -> bool {
         self.now >= self.renewal
+    }
+
+    /// Until when the lease is valid, and needs no renewal.
+    pub(super) fn good_until(&self) -> u64 {
+        self.lease_end.min(self.renewal)
     }
 
     /// Ends the lease. Only a round that begins later gives a new one.

@@ -40,7 +40,7 @@ pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<
         locations.iter().enumerate().map(|(i, location)| settings::cluster_config(config, i, location));
     let files: Vec<PathBuf> = locations.iter().map(|location| cluster_file(config, location)).collect();
     let fresh = |file: &PathBuf| has_no_state(file);
-    if config.ringmaster.bootstrap && files.iter().all(fresh) {
+    if config.bootstraps() && files.iter().all(fresh) {
         let ip = own_address::configured(config).to_owned();
         let siblings = configs.map(|config| (ip.clone(), config)).collect();
         return Ok(cluster::bootstrap(siblings, &mut cluster_random(), now));
@@ -68,11 +68,11 @@ pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<
 
 /// Makes up for a `bootstrap` that was missing at the first start, and returns whether it did.
 pub fn bootstrap_late(config: &Config, cores: &mut Vec<Cluster>) -> bool {
-    if !config.ringmaster.bootstrap || cores.iter().any(|core| core.size() > 0) {
+    if !config.bootstraps() || cores.iter().any(|core| core.size() > 0) {
         return false;
     }
     let ip = own_address::configured(config);
-    let reason = if !config.ringmaster.cluster_seeds.is_empty() {
+    let reason = if !config.ringmaster.cluster_seeds.is_empty() && !config.is_replicated() {
         "this is not the first start, and the cluster-seeds may have the slots"
     } else if Cluster::bootstrap_unused(cores, ip, &mut cluster_random(), clock::unix_ms()) {
         return true;
@@ -120,6 +120,6 @@ fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
     }
 }
 
-fn cluster_random() -> cluster::Random {
+pub fn cluster_random() -> cluster::Random {
     cluster::Random::new(std::array::from_fn(|_| random_u64()))
 }

@@ -51,7 +51,7 @@ pub fn prepare(config: &Config, port: u16, count: usize) -> Result<Vec<Option<St
 ///
 /// # Errors
 /// Another process has it, or the lock file cannot be opened. The message says which.
-fn lock(state: &Path) -> Result<(), String> {
+pub fn lock(state: &Path) -> Result<(), String> {
     let name = state.file_name().unwrap_or_default().to_string_lossy();
     let path = lock_file(state);
     let file = fs::File::options().create(true).truncate(false).write(true).open(&path);
@@ -116,7 +116,7 @@ fn plan_import(config: &Config, root: &Path, homes: &[PathBuf]) -> Result<(), St
     }
     let is_first = !root.join(&config.cluster.config_file).is_file()
         && !homes.iter().any(|home| has_state(home) || has_data(home));
-    let imports = is_first && has_data(root) && config.has_ingress() && config.ringmaster.bootstrap;
+    let imports = is_first && has_data(root) && config.has_ingress() && config.bootstraps();
     let first = DataFiles::of(config, &homes[0]);
     // A start that was refused before its cores came to be may have noted one.
     if imports != first.unfinished().is_ok_and(|noted| noted == Some(Operation::Import)) {

@@ -1,0 +1,77 @@
+//! `cluster-layout replicated`: a cluster of one shard, whose nodes are whole processes. It is called a *group*.
+//!
+//! Failure detection, elections and in-sync sets are those of any cluster. Only the voters differ: they are the nodes in
+//! the roster (`in_sync::roster`), whether masters or replicas.
+//!
+//! - `formation`: how a group begins, and whose packets a member refuses.
+//! - `report`: the fields of INFO.
+//! - This file: what differs because replicas vote, and what the server asks.
+
+mod formation;
+mod report;
+
+use std::cmp::Reverse;
+
+use base::NodeId;
+
+pub use self::formation::Contribution;
+use crate::config::NoFailover;
+use crate::node::{Flags, Node};
+use crate::state::Cluster;
+use crate::wire::Header;
+
+/// What a node keeps about its group, apart from the roster. The ID of the group is the digest of its formation.
+#[derive(Debug, Default)]
+pub(crate) struct Group {
+    /// `None` until the process has loaded its files.
+    contribution: Option<Contribution>,
+    /// Until the group is formed: a digest of the processes that this one would form it with.
+    view: u32,
+    /// Why a process was last refused, and when.
+    problem: Option<(String, u64)>,
+    next_warning: u64,
+}
+
+/// The shard of all members. With that, a new one follows the master as soon as it hears its claims.
+pub(crate) fn shard() -> NodeId {
+    NodeId::from_random([0x11; _])
+}
+
+impl Cluster {
+    /// Brings the node table in line with the roster.
+    pub(crate) fn seat_members(&mut self) {
+        if !self.config.is_group {
+            return;
+        }
+        for index in self.nodes.indexes() {
+            let has_seat = Some(self.roster().voters.contains(&self.nodes[index].id));
+            self.todo.update_state |=
+                std::mem::replace(&mut self.nodes[index].has_seat, has_seat) != has_seat;
+            self.nodes[index].shard_id = shard();
+        }
+        // By this flag, a member leaves the in-sync set before a reply has to wait for it.
+        let stands = self.leaving.is_none() && self.config.replica_no_failover != NoFailover::Yes;
+        self.todo.announce |= self.myself().flags.has(Flags::NOFAILOVER) == stands;
+        self.nodes[self.me].flags.set(Flags::NOFAILOVER, !stands);
+    }
+
+    /// Whether this node stands for election itself, and is a better candidate than the sender of `request`.
+    pub(crate) fn keeps_own_vote(&self, request: &Header) -> bool {
+        self.election.has_ballots()
+            && (self.replication.offset, Reverse(self.my_id()))
+                > (request.offset as i64, Reverse(request.sender))
+    }
+
+    /// The master of this replica.
+    pub fn master(&self) -> Option<&Node> {
+        self.myself().master.map(|master| &self.nodes[master])
+    }
+
+    /// Whether the process is ending, and the group no longer needs it or cannot do without it.
+    pub fn has_left(&self) -> bool {
+        let is_awaited =
+            self.master().is_some_and(|master| master.link.is_some() && !master.is_unreachable())
+                && self.in_sync_replicas().contains(&self.my_id());
+        self.leaving.is_some() && !self.awaits_successor() && !(is_awaited && self.is_ok())
+    }
+}

@@ -1,0 +1,156 @@
+//! The roster of a group: its voters, and the server that it follows. It is part of the in-sync set, also of one that is
+//! off, and so is stored, accepted and sent with each vote.
+//!
+//! A node counts by the newest roster that it knows. The master adds or removes one voter at a time, and only when a majority
+//! has accepted the present roster from this master. So the majorities of any two rosters in use have a voter in common. This
+//! is the rule of Raft (Ongaro, 2014, section 4.1).
+
+use std::collections::BTreeSet;
+
+use base::{NodeId, Slot};
+
+use crate::group::{self, Contribution};
+use crate::in_sync::kind;
+use crate::in_sync::set::{InSyncSet, Version};
+use crate::node::{Node, NodeIndex};
+use crate::state::Cluster;
+
+/// What the members of a group agree on. It is empty in a sharded cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Roster {
+    pub(crate) voters: BTreeSet<NodeId>,
+    /// The host and the port of the server from which the master takes its data.
+    pub source: Option<(String, u16)>,
+}
+
+impl Cluster {
+    /// The newest roster that this node knows.
+    pub fn roster(&self) -> &Roster {
+        static NONE: Roster = Roster { voters: BTreeSet::new(), source: None };
+        self.in_sync.sets.get(&self.myself().shard_id).map_or(&NONE, |set| &set.roster)
+    }
+
+    /// The last roster that a majority has accepted from this master, since its start or its promotion.
+    pub fn accepted_roster(&self) -> Option<&Roster> {
+        self.in_sync.accepted_roster.as_ref().filter(|_| self.myself().serves_slots() && !self.may_be_stale())
+    }
+
+    fn propose_roster(&mut self, roster: Roster, now: u64) {
+        let replicas = self.config.synchronous.then(|| self.in_sync_replicas());
+        self.propose_with(replicas, roster, now);
+    }
+
+    /// REPLICAOF on the master of a group.
+    pub fn set_source(&mut self, source: Option<(String, u16)>, now: u64) {
+        self.propose_roster(Roster { source, ..self.roster().clone() }, now);
+        self.finish(now);
+    }
+
+    /// Makes this master's data and `roster` those of the group, without an election.
+    pub(crate) fn decree(&mut self, roster: Roster, now: u64) {
+        let epoch = self.take_epoch(0, 1);
+        (self.nodes[self.me].config_epoch, self.restart) = (epoch, None);
+        self.in_sync.open_votes.clear();
+        let (version, master) = (Version { epoch, serial: 0 }, self.my_id());
+        self.store_set(InSyncSet {
+            shard: group::shard(),
+            version,
+            master,
+            replicas: None,
+            roster: roster.clone(),
+        });
+        self.start_ok();
+        self.broadcast_pong(now);
+        self.propose_roster(roster, now);
+    }
+
+    /// GROUP FAILOVER TAKEOVER: makes this member the master and the only voter. Those that answer become voters again.
+    pub fn take_over_group(&mut self, now: u64) {
+        self.log_warning(
+            "Taking over the group without a vote. Writes that this process lacks are lost.".into(),
+        );
+        if self.myself().is_replica() {
+            self.bump_epoch();
+            self.take_over_from_master(now);
+        }
+        Slot::all().for_each(|slot| _ = self.slots.rebind(&mut self.nodes, slot, self.me));
+        self.decree(Roster { voters: [self.my_id()].into(), ..self.roster().clone() }, now);
+        self.finish(now);
+    }
+
+    /// Called at every tick: makes the next change of the roster.
+    pub(crate) fn review_roster(&mut self, now: u64) {
+        if !self.config.is_group || !self.myself().serves_slots() || self.in_sync.is_whole.is_none() {
+            return;
+        }
+        for node in self.nodes.select(|node| self.is_displaced(node)) {
+            let id = self.nodes[node].id;
+            self.log_notice(format!("Removing the member {id}, because a new one has its address."));
+            self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
+            self.remove_node(node);
+        }
+        if self.may_be_stale() {
+            return;
+        }
+        let mut roster = self.roster().clone();
+        if self.accepted_roster() == Some(&roster) {
+            if let Some(id) = roster.voters.iter().copied().find(|id| self.nodes.find(*id).is_none()) {
+                roster.voters.remove(&id);
+            } else {
+                roster.voters.extend(self.nodes().find(|node| self.deserves_seat(node)).map(|node| node.id));
+            }
+        }
+        self.propose_roster(roster, now);
+        self.end_deadlock(now);
+    }
+
+    /// Whether a member has come back without its files, and so with another ID.
+    fn is_displaced(&self, old: &Node) -> bool {
+        let has_its_place = |new: &Node| match old.hostname.is_empty() {
+            true => new.address == old.address,
+            false => new.hostname == old.hostname && new.address.ports.bus == old.address.ports.bus,
+        };
+        let is_new =
+            |new: &Node| new.created > old.data_received && new.has_sent_packet && !new.is_unreachable();
+        old.is_unreachable() && self.nodes().any(|new| is_new(new) && has_its_place(new))
+    }
+
+    /// A new member votes once it has the data. Until then, its failure must not cost the majority.
+    fn deserves_seat(&self, node: &Node) -> bool {
+        let is_complete = node.offset > 0 || self.contribution_of(node) == Some(Contribution::Vote);
+        let follows = node.master == Some(self.me) && node.has_sent_packet && !node.is_unreachable();
+        !node.is_voter() && (node.is_myself() || follows && is_complete)
+    }
+
+    /// Votes for a candidate that has fallen silent stay open, and no set of this master is accepted. A later election
+    /// closes them, so a replica is asked to stand.
+    fn end_deadlock(&mut self, now: u64) {
+        let is_stuck =
+            self.awaits_acceptance() && (self.config.synchronous || self.accepted_roster().is_none());
+        if !is_stuck || !self.reaches_majority() {
+            self.in_sync.stuck_since = None;
+        } else if now > *self.in_sync.stuck_since.get_or_insert(now) + 2 * self.config.node_timeout {
+            self.in_sync.stuck_since = None;
+            let best = self.candidates(self.me).max_by_key(|replica| self.nodes[*replica].offset);
+            self.send_in_sync(best.as_slice(), kind::DEADLOCK, "");
+        }
+    }
+
+    pub(super) fn deadlock_reported(&mut self, master: NodeIndex) -> Option<()> {
+        let may_stand = self.myself().master == Some(master) && self.is_willing() && !self.is_held_as_empty();
+        may_stand.then(|| self.start_forced_failover(self.clock))
+    }
+
+    /// Called when a set is stored whose voters differ from those before.
+    pub(super) fn voters_changed(&mut self) {
+        self.election.forget();
+        self.seat_members();
+        match self.roster().voters.len() {
+            2 => self.log_warning(
+                "The group has two voters, so it cannot fail over, and stops if either fails. Add a third member or a witness."
+                    .into(),
+            ),
+            count => self.log_notice(format!("The number of voters in the group is now {count}.")),
+        }
+    }
+}

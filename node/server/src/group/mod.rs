@@ -1,0 +1,200 @@
+//! `cluster-layout replicated`: the process as a member of a group, in which one process is the master of the others.
+//!
+//! The cores own all slots and know no other process. The first core runs a second cluster state machine, in which the whole
+//! process is one node, and gives its bus to that. The data travel in the stream of the process (`replication::process`,
+//! `ingress::follow`).
+//!
+//! - This file: what every core knows of the group.
+//! - `member`: the state machine, and what follows from its state. `drive` runs it.
+//! - `switch`: changes what all cores do, at one moment.
+//! - `file`: `group.conf`, and the start.
+//! - `handlers`: the GROUP command, and REPLICAOF for a group.
+
+mod drive;
+mod file;
+pub mod handlers;
+mod member;
+mod switch;
+
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use base::NodeId;
+use cluster::Cluster;
+use config::Config;
+
+pub use self::drive::{begin, files_loaded, update_facts};
+pub use self::file::{adopt_layout, load};
+use self::member::Member;
+use crate::connections;
+use crate::core::Core;
+
+/// The ingress of another member. A port is 0 if it is closed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Ingress {
+    pub ip: String,
+    pub port: u16,
+    pub tls_port: u16,
+}
+
+/// Where the requests of clients are served.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum Role {
+    /// Here, because the layout is `sharded`.
+    #[default]
+    Alone,
+    Master,
+    /// At this master. A witness has this role too.
+    Replica(Ingress),
+    /// Nowhere at the moment.
+    Unknown,
+}
+
+impl Role {
+    /// Whether they are served by this process.
+    #[inline]
+    pub fn serves(&self) -> bool {
+        matches!(self, Role::Alone | Role::Master)
+    }
+}
+
+/// What the first core tells the others.
+#[derive(Clone, PartialEq, Eq, Default)]
+struct Status {
+    role: Role,
+    /// The epoch of the master.
+    epoch: u64,
+    /// Clients must not use the keys of this process.
+    refuses: bool,
+    /// The other members may synchronize with it.
+    leads: bool,
+    may_lack_writes: bool,
+    /// A shutdown need not wait for the group.
+    has_left: bool,
+}
+
+/// What the cores share.
+#[derive(Default)]
+pub struct SharedGroup {
+    /// Counts the changes of the status.
+    version: AtomicU64,
+    status: Mutex<Status>,
+    report: Mutex<Vec<(String, String)>>,
+    /// Some core has started without a current AOF.
+    lacks_log: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl SharedGroup {
+    /// The names and values of INFO group.
+    pub fn report(&self) -> Vec<(String, String)> {
+        lock(&self.report).clone()
+    }
+
+    /// Notes whether a core has loaded an AOF that `is_current`.
+    pub fn note_load(&self, is_current: bool) {
+        self.lacks_log.fetch_or(!is_current, SeqCst);
+    }
+}
+
+/// What a core knows of the group.
+#[derive(Default)]
+pub struct Group {
+    version: u64,
+    status: Status,
+    /// Only on the first core.
+    member: Option<Box<Member>>,
+}
+
+impl Group {
+    pub fn new(config: &Config) -> Group {
+        let starting =
+            Status { role: Role::Unknown, refuses: true, may_lack_writes: true, ..Status::default() };
+        Group {
+            status: if config.is_replicated() { starting } else { Status::default() },
+            ..Group::default()
+        }
+    }
+
+    #[inline]
+    pub fn role(&self) -> &Role {
+        &self.status.role
+    }
+
+    /// Whether clients must not use the keys of this process.
+    #[inline]
+    pub fn refuses_keys(&self) -> bool {
+        self.status.refuses
+    }
+
+    /// Whether the process may give its data to a replica, which perhaps `is_member` of a group.
+    pub fn may_feed(&self, is_member: bool) -> bool {
+        self.status.leads || !self.status.refuses && !is_member
+    }
+
+    /// Whether another member may have writes that this one has lost in a restart.
+    pub fn may_lack_writes(&self) -> bool {
+        self.status.may_lack_writes
+    }
+
+    /// Whether a shutdown need no longer wait for the other members.
+    pub fn has_left(&self) -> bool {
+        self.status.has_left
+    }
+
+    /// On the first core: the state machine of the group.
+    pub fn cluster(&self) -> Option<&Cluster> {
+        self.member.as_ref().map(|member| &member.cluster)
+    }
+
+    /// The same, for an event. Its effects are applied in this iteration or the next.
+    pub fn cluster_mut(&mut self) -> Option<&mut Cluster> {
+        let member = self.member.as_mut()?;
+        member.has_news = true;
+        Some(&mut member.cluster)
+    }
+
+    /// On the first core: the ID of this member, if it follows another one.
+    pub fn follower_id(&self) -> Option<NodeId> {
+        self.member.as_ref().filter(|member| !member.duty.leads()).map(|member| member.cluster.my_id())
+    }
+
+    /// Whether the core must not sleep.
+    pub fn has_work(&self) -> bool {
+        self.member.as_ref().is_some_and(|member| member.has_news)
+    }
+}
+
+impl Core {
+    /// The state machine that the bus of this core belongs to.
+    pub fn bus_cluster(&mut self) -> &mut Cluster {
+        self.group.cluster_mut().unwrap_or(&mut self.cluster)
+    }
+}
+
+/// Called before the commands of an iteration, and before its replies: a sibling may know of a change earlier, and its
+/// refusals must not reach a client.
+#[inline]
+pub fn keep_up(core: &mut Core) {
+    if core.group.member.is_some() {
+        drive::run_if_due(core);
+    }
+    if core.shared.group.version.load(SeqCst) != core.group.version {
+        adopt_status(core);
+    }
+}
+
+fn adopt_status(core: &mut Core) {
+    core.close_gate();
+    core.group.version = core.shared.group.version.load(SeqCst);
+    let before = std::mem::replace(&mut core.group.status, lock(&core.shared.group.status).clone());
+    core.settle_loaded_aof();
+    core.publish_obstacles();
+    if before.role != core.group.status.role {
+        connections::role_changed(core, before.role.serves() && !core.group.role().serves());
+    }
+}
