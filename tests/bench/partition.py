@@ -57,7 +57,8 @@ def one_round(cut, hosts, shards, keys, restart, timeout):
 def measure(server, hosts, top, options):
     def start(host):
         nodes = 2 * options.masters
-        host.start([ours(cores=nodes)] if server == "ours" else [peer(server)] * nodes, top, f"--cluster-node-timeout {options.timeout}")
+        host.start([ours(cores=nodes)] if server == "ours" else [peer(server)] * nodes, top,
+                   f"--cluster-node-timeout {options.timeout}" + " --cluster-role-balance off" * (server == "ours"))
     for host in hosts:
         start(host)
     shards = [((hosts[i].ip, PORT + core), (hosts[(i + 1) % 3].ip, PORT + options.masters + core))

@@ -273,6 +273,8 @@ marks! {
     ReplicaAwaitsMaster,
     /// A silent core is not suspected, because nothing could replace it.
     SlowCoreIsAwaited,
+    /// A replica starts a failover for `cluster-role-balance`.
+    ReplicaRestoresBalance,
     /// A restarted master waits for a replica that does not answer.
     RestartAwaitsSilentReplica,
 

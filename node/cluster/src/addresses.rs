@@ -53,7 +53,7 @@ impl Cluster {
         if ip.is_empty() || ip == self.myself().address.ip {
             return;
         }
-        self.log_notice(format!("IP address for this node updated to {ip}"));
+        self.log_routine(format!("IP address for this node updated to {ip}"));
         self.take_own_ip(&ip);
     }
 

@@ -71,11 +71,15 @@ impl Cluster {
         is_empty && self.config.replica_no_failover == NoFailover::IfEmpty
     }
 
+    pub(crate) fn was_in_step_at(&self, time: u64) -> bool {
+        self.progress.complete_at.is_some_and(|at| time <= at + LAG_MS)
+    }
+
     /// Whether this replica was not in step with its failed `master`, which still has time to come back.
     pub(crate) fn awaits_return(&self, master: NodeIndex, now: u64) -> bool {
         let node = &self.nodes[master];
         let silent_since = if node.ping_sent == 0 { now } else { node.ping_sent };
-        let was_in_step = self.progress.complete_at.is_some_and(|at| silent_since <= at + LAG_MS);
+        let was_in_step = self.was_in_step_at(silent_since);
         let gone_since = node.probe.gone_since().unwrap_or(node.created).max(node.data_received);
         !was_in_step && !self.config.standard_elections && now <= gone_since + self.config.node_timeout
     }

@@ -152,10 +152,13 @@ impl Cluster {
         // node of a big cluster that joins would cost an fsync.
         let is_ours =
             owner == Some(self.me) || owner == Some(my_master) || self.importing_from(slot).is_some();
+        // A start decides by the files of all cores where the keys of a moved slot belong. A failover moves no keys.
+        let is_move =
+            kept_keys || self.is_offered(slot) || owner.is_some_and(|owner| !self.same_shard(owner, claimer));
         self.importing_source_changed(claimer, slot);
         self.slots.rebind(&mut self.nodes, slot, claimer);
         self.todo.update_state = true;
-        self.save_later(is_ours);
+        if is_ours || is_move { self.save_later(is_ours) } else { self.save_news_of(claimer) }
     }
 
     fn is_arriving(&self, slot: Slot) -> bool {
@@ -420,7 +423,7 @@ impl Cluster {
         self.promotion_reported(node);
         self.nodes[node].config_epoch = epoch;
         self.current_epoch = self.current_epoch.max(epoch);
-        self.save_later(true);
+        self.save_epoch_of(node);
         self.apply_claims(node, epoch, slots);
         self.todo.update_state = true;
     }

@@ -110,6 +110,9 @@ pub struct Config {
     /// Elect and vote by the rules of the specification alone. No directive sets it: such nodes stand for Redis in the
     /// simulator.
     pub standard_elections: bool,
+    /// The least time for which news is collected (`saves`). No directive sets it: small clusters stand for large ones in
+    /// the simulator.
+    pub least_batch_ms: u64,
 }
 
 impl Default for Config {
@@ -153,6 +156,7 @@ impl Default for Config {
             is_group: false,
             warns_of_placement: true,
             standard_elections: false,
+            least_batch_ms: 0,
         }
     }
 }

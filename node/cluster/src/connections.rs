@@ -188,7 +188,7 @@ impl Cluster {
                 if is_news && self.todo.save.is_some() && self.siblings.any() {
                     self.siblings.relays.push(Bytes::copy_from_slice(bytes));
                 }
-                self.todo.save = self.todo.save.max(saved_before);
+                saved_before.into_iter().for_each(|save| self.todo.request_save(save));
             }
             Err(error) => self.drop_packet(id, error, now),
         }

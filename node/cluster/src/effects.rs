@@ -1,7 +1,7 @@
 //! Effects: the only output of the cluster state machine.
 //!
 //! The driver must apply effects in order. One rule makes votes safe: after an [`Effect::SaveConfig`] with
-//! [`Save::Durable`], no later [`Effect::Send`], [`Effect::Sibling`] or reply to a client may leave before the file
+//! [`Save::is_awaited`], no later [`Effect::Send`], [`Effect::Sibling`] or reply to a client may leave before the file
 //! is on disk. A later packet may contain a promise that the file must not lose (a vote, an epoch). The driver may
 //! serve clients meanwhile.
 
@@ -16,8 +16,12 @@ use crate::siblings::SiblingMessage;
 pub enum Level {
     /// `LL_VERBOSE`.
     Verbose,
+    /// `LL_NOTICE`, for a line that many cores have for one event.
+    Routine,
     /// `LL_NOTICE`.
     Notice,
+    /// `LL_WARNING`, for a line that many cores have for one event.
+    RoutineWarning,
     /// `LL_WARNING`.
     Warning,
 }
@@ -25,10 +29,34 @@ pub enum Level {
 /// How durably `nodes.conf` must be saved, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Save {
+    /// Synced within a second. Nothing waits for that.
+    Batched,
     /// Written at once, so that it survives a crash of the process, and synced within a second. Nothing waits for that.
     Soon,
-    /// Like `Soon`, and synced to disk before any later packet leaves.
+    /// Synced to disk before any later packet leaves. For a change that matters only once it is told, such as a vote.
+    Promise,
+    /// Both `Soon` and `Promise`.
     Durable,
+}
+
+impl Save {
+    /// Whether the state must be written at once, without waiting for a save in progress.
+    pub fn is_immediate(self) -> bool {
+        matches!(self, Save::Soon | Save::Durable)
+    }
+
+    /// Whether later packets wait for it.
+    pub fn is_awaited(self) -> bool {
+        self >= Save::Promise
+    }
+
+    /// The save that does for both.
+    pub fn and(self, other: Save) -> Save {
+        match self.max(other) {
+            Save::Promise if self.min(other).is_immediate() => Save::Durable,
+            save => save,
+        }
+    }
 }
 
 /// An action for the driver.

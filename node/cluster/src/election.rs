@@ -275,7 +275,9 @@ impl Cluster {
         let (rank, old) = (self.rank(), self.election.rank);
         if rank > old {
             let added = (rank - old) as u64 * 2 * self.base_delay();
-            self.log_notice(format!("Replica rank updated to #{rank}, added {added} milliseconds of delay."));
+            self.log_routine(format!(
+                "Replica rank updated to #{rank}, added {added} milliseconds of delay."
+            ));
         }
         self.election.rank = rank;
         self.election.due = self.start_time();
@@ -362,14 +364,14 @@ impl Cluster {
             quorum: self.quorum(),
             contested: false,
         });
-        self.log_notice(format!("Starting a failover election for epoch {epoch}."));
+        self.log_routine(format!("Starting a failover election for epoch {epoch}."));
     }
 
     fn win(&mut self, epoch: u64, now: u64) {
         self.log_notice("Failover election won: I'm the new primary.".into());
         if self.myself().config_epoch < epoch {
             self.nodes[self.me].config_epoch = epoch;
-            self.log_notice(format!("configEpoch set to {epoch} after successful failover"));
+            self.log_routine(format!("configEpoch set to {epoch} after successful failover"));
         }
         self.take_over_from_master(now);
     }
@@ -397,10 +399,10 @@ impl Cluster {
             Obstacle::Expired => "Failover attempt expired.",
             Obstacle::WaitingVotes => "Waiting for votes, but majority still not reached.",
         };
-        self.log_notice(format!("Currently unable to failover: {text}"));
+        self.log_routine(format!("Currently unable to failover: {text}"));
         if let Some(Ballot { quorum, votes, .. }) = self.election.ballots.last() {
             let votes = votes.len();
-            self.log_notice(format!("Needed quorum: {quorum}. Number of votes received so far: {votes}"));
+            self.log_routine(format!("Needed quorum: {quorum}. Number of votes received so far: {votes}"));
         }
     }
 

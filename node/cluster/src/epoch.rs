@@ -5,6 +5,7 @@
 //! all epochs differ (cluster specification, "configEpoch conflicts resolution").
 
 use crate::command_error::CommandError;
+use crate::effects::Save;
 use crate::node::NodeIndex;
 use crate::state::Cluster;
 
@@ -32,7 +33,7 @@ impl Cluster {
     pub(crate) fn take_epoch(&mut self, place: usize, places: usize) -> u64 {
         let (next, places) = (self.current_epoch.saturating_add(1), places.max(1) as u64);
         self.current_epoch = next.saturating_add((place as u64 + places - next % places) % places);
-        self.save_later(true);
+        self.todo.request_save(Save::Promise);
         self.current_epoch
     }
 
@@ -51,10 +52,13 @@ impl Cluster {
         if !collides || self.config.is_group || other.config_epoch != epoch || other.id <= myself.id {
             return;
         }
+        if epoch == 0 && self.awaits_formation() {
+            return; // All new nodes collide, and the plan gives each master an epoch of its own.
+        }
         let label = other.label();
         self.renew_claims(self.current_epoch + 1);
         let epoch = self.current_epoch;
-        self.log_notice(format!("configEpoch collision with node {label}. configEpoch set to {epoch}"));
+        self.log_routine(format!("configEpoch collision with node {label}. configEpoch set to {epoch}"));
     }
 
     /// CLUSTER SET-CONFIG-EPOCH: sets distinct epochs when a cluster is created.

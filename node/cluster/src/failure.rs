@@ -26,7 +26,7 @@ impl Cluster {
         }
         self.nodes[node].flags.set(Flags::PFAIL, true);
         let label = self.nodes[node].label();
-        self.log_notice(format!("NODE {label} possibly failing."));
+        self.log_routine(format!("NODE {label} possibly failing."));
         self.todo.update_state = true;
         self.fail_if_agreed(&[node], now);
         self.notify_collectors(now);
@@ -43,7 +43,7 @@ impl Cluster {
                     return;
                 }
                 let (reporter, about) = (self.nodes[by].label(), self.nodes[node].label());
-                self.log_notice(format!("Node {reporter} reported node {about} as not reachable."));
+                self.log_routine(format!("Node {reporter} reported node {about} as not reachable."));
             }
         }
     }
@@ -57,7 +57,7 @@ impl Cluster {
             return;
         }
         let (reporter, about) = (self.nodes[by].label(), self.nodes[node].label());
-        self.log_notice(format!("Node {reporter} reported node {about} is back online."));
+        self.log_routine(format!("Node {reporter} reported node {about} is back online."));
     }
 
     fn expire_reports(&mut self, node: NodeIndex, now: u64) {
@@ -96,7 +96,7 @@ impl Cluster {
                 .count();
             if voters >= needed {
                 let label = self.nodes[node].label();
-                self.log_notice(format!("Marking node {label} as failing (quorum reached)."));
+                self.log_routine(format!("Marking node {label} as failing (quorum reached)."));
                 self.mark_failed(node, now);
                 self.suspicions.verdicts.push(self.nodes[node].id);
             }
@@ -131,7 +131,7 @@ impl Cluster {
         self.todo.failover = true;
         // The remaining suspects may have other collectors now.
         self.notify_collectors(now);
-        self.save_later(false);
+        self.save_news_of(node);
     }
 
     /// Handles a FAIL packet: another node found a majority.
@@ -141,7 +141,7 @@ impl Cluster {
             return;
         }
         let (from, label) = (self.nodes[sender].label(), self.nodes[node].label());
-        self.log_notice(format!("FAIL message received from {from} about {label}"));
+        self.log_routine(format!("FAIL message received from {from} about {label}"));
         self.mark_failed(node, now);
     }
 
@@ -151,7 +151,7 @@ impl Cluster {
         if row.flags.has(Flags::PFAIL) {
             row.flags.set(Flags::PFAIL, false);
             self.todo.update_state = true;
-            self.save_later(false);
+            self.save_news_of(node);
             return;
         }
         let row = &self.nodes[node];
@@ -181,8 +181,8 @@ impl Cluster {
     pub(crate) fn clear_failure(&mut self, node: NodeIndex, why: &str) {
         self.nodes[node].flags.set(Flags::FAIL, false);
         let label = self.nodes[node].label();
-        self.log_notice(format!("Clear FAIL state for node {label}: {why}"));
+        self.log_routine(format!("Clear FAIL state for node {label}: {why}"));
         self.todo.update_state = true;
-        self.save_later(false);
+        self.save_news_of(node);
     }
 }

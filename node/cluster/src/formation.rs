@@ -11,11 +11,12 @@
 use base::Slot;
 
 use crate::bootstrap::share_slots;
+use crate::effects::Save;
 use crate::node::{Node, NodeIndex};
 use crate::placement::plan;
 use crate::state::Cluster;
 
-/// Time between two steps, ms.
+/// The least time between two steps, ms. A step visits all nodes, so it is also a millisecond for each.
 const STEP_MS: u64 = 50;
 
 /// This node's part in forming a cluster.
@@ -37,17 +38,22 @@ impl Cluster {
         if self.myself().has_role() || now < self.formation.next_step {
             return;
         }
-        self.formation.next_step = now + STEP_MS;
+        self.formation.next_step = now + STEP_MS.max(self.nodes.len() as u64);
         if let Err(awaited) = self.try_to_form(processes, replicas, now) {
             if self.size() == 0 {
                 self.ping_random_node(now); // Nodes learn of each other by gossip.
                 if awaited != self.formation.awaited {
-                    self.log_notice(format!("Waiting to form a cluster: {awaited}."));
+                    self.log_routine(format!("Waiting to form a cluster: {awaited}."));
                 }
             }
             self.formation.awaited = awaited;
         }
         self.finish(now);
+    }
+
+    /// Whether this node has no role, and expects one from a plan.
+    pub(crate) fn awaits_formation(&self) -> bool {
+        !self.myself().has_role() && self.formation.next_step != 0
     }
 
     /// Logs once what to do with a process that has no role and will not get one by itself. The driver calls it
@@ -85,7 +91,7 @@ impl Cluster {
             && self.nodes().all(|node| node.has_role() || node.in_handshake())
         {
             self.formation.digest = 0;
-            self.save_later(false);
+            self.todo.request_save(Save::Batched);
         }
     }
 
@@ -136,12 +142,13 @@ impl Cluster {
                 self.slots.bind(&mut self.nodes, slot, self.me);
             }
             self.nodes[self.me].config_epoch = self.take_epoch(place, shards.len());
-            self.log_notice(format!(
+            self.save_later(true);
+            self.log_routine(format!(
                 "Forming a cluster of {} primaries: serving slots {first}-{last}.",
                 shards.len()
             ));
         } else if self.nodes[master].is_voter() {
-            self.log_notice(format!(
+            self.log_routine(format!(
                 "Forming a cluster: configuring myself as a replica of node {}.",
                 self.nodes[master].label()
             ));

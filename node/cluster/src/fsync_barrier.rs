@@ -1,7 +1,7 @@
 //! Ordering of packets after saves of `nodes.conf`, for a driver that serves clients while the disk is busy. This
 //! implements the rule of [`crate::Effect::SaveConfig`].
 //!
-//! One save runs at a time, and each save has a number. An item sent after a [`Save::Durable`] request is held until
+//! One save runs at a time, and each save has a number. An item sent after an awaited request is held until
 //! that save or a later one is on disk; held items leave in their original order. Nothing waits for a
 //! [`Save::Soon`] request: its change is written at once, and a later save puts it on disk.
 
@@ -29,6 +29,7 @@ pub struct FsyncBarrier<T> {
     saving: Option<u64>,
     /// A change must still be synced to disk, but nothing waits for it.
     needs_sync: bool,
+    has_newer_write: bool,
     /// The save in progress has failed and must be retried.
     failed: bool,
     held: VecDeque<(u64, T)>,
@@ -41,6 +42,7 @@ impl<T> Default for FsyncBarrier<T> {
             saved: 0,
             saving: None,
             needs_sync: false,
+            has_newer_write: false,
             failed: false,
             held: VecDeque::new(),
         }
@@ -50,9 +52,10 @@ impl<T> Default for FsyncBarrier<T> {
 impl<T> FsyncBarrier<T> {
     /// Requests that the current state be saved as durably as `save` says.
     pub fn save(&mut self, save: Save) -> Write {
-        if save == Save::Soon {
+        if !save.is_awaited() {
             self.needs_sync = true;
-            return Write::Soon;
+            self.has_newer_write |= save.is_immediate();
+            return if save.is_immediate() { Write::Soon } else { Write::Nothing };
         }
         self.requested += 1;
         if self.saving.is_some() { Write::Nothing } else { self.begin() }
@@ -66,7 +69,7 @@ impl<T> FsyncBarrier<T> {
     }
 
     fn begin(&mut self) -> Write {
-        (self.saving, self.needs_sync) = (Some(self.requested), false);
+        (self.saving, self.needs_sync, self.has_newer_write) = (Some(self.requested), false, false);
         Write::Synced
     }
 
@@ -83,7 +86,7 @@ impl<T> FsyncBarrier<T> {
 
     /// Whether a state has been written without fsync since the last save began.
     pub fn has_newer_write(&self) -> bool {
-        self.needs_sync
+        self.has_newer_write
     }
 
     /// The number of the save that an item sent now must wait for.

@@ -3,7 +3,6 @@
 use base::NodeId;
 
 use crate::access::Restriction;
-use crate::effects::Save;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::{Extension, GossipEntry, Heartbeat};
@@ -104,7 +103,7 @@ impl Cluster {
         if let Some(index) = self.nodes.insert(node) {
             self.set_gossiped_address(index, entry);
             self.recognise_sibling(index, now);
-            self.todo.request_save(Save::Soon);
+            self.save_news_of(index);
         }
     }
 
@@ -158,7 +157,7 @@ impl Cluster {
             changed = true;
         }
         if changed {
-            self.todo.request_save(Save::Soon);
+            self.save_news_of(sender);
         }
         self.set_shard(sender, shard);
     }
@@ -167,11 +166,11 @@ impl Cluster {
     pub(crate) fn set_shard(&mut self, node: NodeIndex, shard: NodeId) {
         if self.nodes[node].shard_id != shard {
             self.nodes[node].shard_id = shard;
-            self.todo.request_save(Save::Soon);
+            self.save_news_of(node);
         }
         for replica in self.nodes[node].replicas.clone() {
             if std::mem::replace(&mut self.nodes[replica].shard_id, shard) != shard {
-                self.save_later(replica == self.me);
+                if replica == self.me { self.save_later(true) } else { self.save_news_of(replica) }
             }
         }
     }

@@ -66,7 +66,7 @@ impl Cluster {
         self.nodes[node].flags.set(Flags::EXTENSIONS, reads);
         self.associate_inbound(link, node);
         self.open_link(node, now);
-        self.todo.request_save(Save::Soon);
+        self.save_news_of(node);
     }
 
     pub(crate) fn set_ports(&mut self, node: NodeIndex, header: &Header) {
@@ -160,7 +160,7 @@ impl Cluster {
         if self.nodes[node].flags.has(Flags::MEET) {
             self.nodes[node].flags.set(Flags::MEET, false);
             let label = self.nodes[node].label();
-            self.log_notice(format!("Successfully completed handshake with {label}"));
+            self.log_routine(format!("Successfully completed handshake with {label}"));
         }
     }
 
@@ -196,7 +196,7 @@ impl Cluster {
         let (label, address) = (self.nodes[node].label(), &self.nodes[node].address);
         let port = if self.config.tls_cluster { address.ports.tls } else { address.ports.tcp };
         let text = format!("Address updated for node {label}, now {}:{port}", address.ip);
-        self.log_notice(text);
+        self.log_routine(text);
         self.todo.request_save(Save::Soon);
         self.todo.update_state = true;
     }

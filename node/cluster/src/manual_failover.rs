@@ -29,6 +29,16 @@ pub enum FailoverMode {
     Takeover,
 }
 
+/// Why a replica takes over.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Cause {
+    /// Its master has failed, or has asked for it.
+    #[default]
+    Master,
+    Operator,
+    Balance,
+}
+
 /// The state of a manual failover, on the master or the replica.
 #[derive(Debug, Default)]
 pub(crate) struct ManualFailover {
@@ -45,6 +55,7 @@ pub(crate) struct ManualFailover {
     ready: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
+    pub(crate) cause: Cause,
 }
 
 impl ManualFailover {
@@ -83,6 +94,7 @@ impl Cluster {
                     );
                 }
                 self.bump_epoch();
+                self.manual.cause = Cause::Operator;
                 self.take_over_from_master(now);
             }
             FailoverMode::Force => {
@@ -90,13 +102,14 @@ impl Cluster {
                     "Forced failover user request accepted (user request from '{client}')."
                 ));
                 self.start_forced_failover(now);
-                self.manual.is_forced = true;
+                (self.manual.is_forced, self.manual.cause) = (true, Cause::Operator);
             }
             FailoverMode::Graceful => {
                 self.log_notice(format!(
                     "Manual failover user request accepted (user request from '{client}')."
                 ));
                 self.start_graceful_failover(master, now);
+                self.manual.cause = Cause::Operator;
             }
         }
         self.finish(now);
@@ -122,6 +135,14 @@ impl Cluster {
         }
     }
 
+    /// Starts a failover for the balance. It gives up early: after a late win, the master could resume its writes before
+    /// it has heard of it.
+    pub(crate) fn start_optional_failover(&mut self, master: NodeIndex, now: u64) {
+        self.start_graceful_failover(master, now);
+        (self.manual.end, self.manual.cause) =
+            (now + self.config.manual_failover_timeout / 2, Cause::Balance);
+    }
+
     /// Handles MFSTART: a replica of this master requests a manual failover, or the master of this replica does.
     pub(crate) fn manual_failover_requested(&mut self, sender: NodeIndex, header: &Header, now: u64) {
         if header.master.is_none() {
@@ -139,7 +160,7 @@ impl Cluster {
         let until = now + self.config.manual_failover_timeout * PAUSE_FACTOR;
         self.effects.push_back(Effect::PauseClients { until });
         let label = self.nodes[sender].label();
-        self.log_notice(format!("Manual failover requested by replica {label}."));
+        self.log_routine(format!("Manual failover requested by replica {label}."));
     }
 
     /// Whether this node takes part in a manual failover.
@@ -185,7 +206,7 @@ impl Cluster {
         if self.manual.end != 0 && self.manual.master_offset.is_none() {
             self.manual.master_offset = Some(offset);
             self.todo.manual_failover = true;
-            self.log_notice(format!(
+            self.log_routine(format!(
                 "Received replication offset for paused primary manual failover: {offset}"
             ));
         }
@@ -203,7 +224,7 @@ impl Cluster {
         {
             self.manual.ready = true;
             self.todo.failover = true;
-            self.log_notice("All primary replication stream processed, manual failover can start.".into());
+            self.log_routine("All primary replication stream processed, manual failover can start.".into());
         }
     }
 

@@ -130,7 +130,9 @@ impl Cluster {
         {
             self.suspicions.poll = Poll { asked, ..Poll::default() };
         } else if now >= deadline && !has_failed && !has_stalled {
-            self.log_warning("No answer from a majority of the masters since a replica fell silent.".into());
+            self.log_routine_warning(
+                "No answer from a majority of the masters since a replica fell silent.".into(),
+            );
             self.suspicions.poll.has_failed = true;
             self.todo.update_state = true;
         }

@@ -57,8 +57,11 @@ impl Cluster {
         if mine_reachable <= self.config.migration_barrier as usize || !self.is_candidate(most) {
             return;
         }
-        // Prefer an orphan on another host; among equals the first by ID, which is the same for every node.
-        let target = orphans.into_iter().min_by_key(|node| self.is_beside_me(*node)).expect("not empty");
+        // Prefer an orphan on another host and in another zone; among equals the first by ID, which is the same for every node.
+        let target = orphans
+            .into_iter()
+            .min_by_key(|node| (self.is_beside_me(*node), self.share_zone(*node, self.me)))
+            .expect("not empty");
         let delay = if self.is_beside_me(target) { 2 * DELAY_MS } else { DELAY_MS };
         if now.saturating_sub(self.nodes[target].orphaned_since) > delay {
             let label = self.nodes[target].label();

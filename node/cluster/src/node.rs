@@ -79,9 +79,9 @@ pub(crate) const FLAG_NAMES: [(Flags, &str); 8] = [
 impl fmt::Display for Flags {
     /// Comma-separated names as in CLUSTER NODES; `noflags` when there are none.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let names: Vec<&str> =
-            FLAG_NAMES.iter().filter(|(flag, _)| self.has(*flag)).map(|(_, name)| *name).collect();
-        if names.is_empty() { f.write_str("noflags") } else { f.write_str(&names.join(",")) }
+        let mut names = FLAG_NAMES.iter().filter(|(flag, _)| self.has(*flag)).map(|(_, name)| *name);
+        f.write_str(names.next().unwrap_or("noflags"))?;
+        names.try_for_each(|name| write!(f, ",{name}"))
     }
 }
 

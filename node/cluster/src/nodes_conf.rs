@@ -71,6 +71,7 @@ struct Parsed {
     epochs: (u64, u64),
     plan: u64,
     removed_seeds: Vec<String>,
+    stands_in: u64,
     in_doubt: SlotSet,
     given_up: SlotSet,
     in_sync: InSync,
@@ -101,7 +102,7 @@ impl Cluster {
 
     /// The text of `nodes.conf`. Nodes still in a handshake are left out.
     pub fn nodes_conf(&self) -> String {
-        let mut text = String::with_capacity(160 * self.nodes.len());
+        let mut text = String::with_capacity(220 * self.nodes.len());
         let granted = self.slots_to_doubt_after_restart();
         for (index, node) in self.nodes.iter().filter(|(_, node)| !node.in_handshake()) {
             let tls = self.config.tls_cluster;
@@ -117,6 +118,9 @@ impl Cluster {
             let _ = write!(text, " formationPlan {}", self.formation.digest);
         }
         text.extend(self.seeds.removed.iter().map(|address| format!(" removedSeed {address}")));
+        if self.stands_in(self.myself()) {
+            text.push_str(" standsIn 1");
+        }
         let in_doubt: SlotSet = self
             .slots
             .not_claimed
@@ -241,6 +245,7 @@ impl Parsed {
                     self.removed_seeds.push(pair[1].to_owned());
                     continue;
                 }
+                "standsin" => &mut self.stands_in,
                 "slotsindoubt" => {
                     self.in_doubt = read_slot_list(pair[1])?;
                     continue;
@@ -380,6 +385,7 @@ impl Parsed {
         }
         cluster.formation.digest = self.plan;
         cluster.seeds.removed.extend(self.removed_seeds.iter().cloned());
+        cluster.role_balance.stands_in = self.stands_in != 0;
         cluster.in_sync = self.in_sync;
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;

@@ -2,7 +2,7 @@
 
 use base::NodeId;
 
-use crate::effects::{Effect, Save};
+use crate::effects::Effect;
 use crate::links::LinkId;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
@@ -62,7 +62,7 @@ impl Cluster {
             (Body::Heartbeat(beat), _) => self.heartbeat_received(via, sender, &header, &beat, now),
             (Body::Fail(about), Some(sender)) => self.fail_received(sender, about, now),
             (Body::Fail(about), None) => {
-                self.log_notice(format!(
+                self.log_routine(format!(
                     "Ignoring FAIL message from unknown node {} about {about}",
                     header.sender
                 ));
@@ -185,7 +185,7 @@ impl Cluster {
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         if claims_master && header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;
-            self.todo.request_save(Save::Durable);
+            self.save_epoch_of(sender);
         }
         self.close_votes(header);
         // The offset of another replica of the shard may be all that an election waits for.

@@ -177,12 +177,15 @@ impl Cluster {
             self.propose(Some([self.nodes[replica].id].into()), now);
         }
         let has_no_aof = self.has_in_sync_set() && !self.in_sync.has_loaded_aof;
+        // Its flag would be taken for `NO_AOF`.
+        let stands_in = std::mem::take(&mut self.role_balance.stands_in);
         self.send_flagged_pong(
             &[replica],
             own_flag::STALE | (u8::from(has_no_aof) * own_flag::NO_AOF),
             &[],
             now,
         );
+        self.role_balance.stands_in = stands_in;
     }
 
     /// Handles the request of `master`, which has restarted with older data.

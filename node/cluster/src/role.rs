@@ -3,7 +3,7 @@
 use base::NodeId;
 
 use crate::candidacy::Progress;
-use crate::effects::{Effect, Save};
+use crate::effects::Effect;
 use crate::handover::slot_count_text;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
@@ -37,7 +37,7 @@ impl Cluster {
         if self.is_stale_role(sender, master, header) {
             let (label, epoch) = (self.nodes[sender].label(), header.config_epoch);
             let current = self.nodes[sender].config_epoch;
-            return self.log_notice(format!(
+            return self.log_routine(format!(
                 "Ignore stale message from {label}; gossip config epoch: {epoch}, current config epoch: {current}"
             ));
         }
@@ -50,7 +50,7 @@ impl Cluster {
         if !flags.has(Flags::REPLICA) {
             flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
             flags.set(Flags::REPLICA, true);
-            self.todo.request_save(Save::Soon);
+            self.save_news_of(sender);
             self.todo.update_state = true;
         }
         if let Some(master) = master.filter(|master| self.nodes[sender].master != Some(*master)) {
@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     fn attach_replica(&mut self, replica: NodeIndex, master: NodeIndex) {
-        self.log_notice(format!(
+        self.log_routine(format!(
             "Node {} is now a replica of node {} in shard {}",
             self.nodes[replica].label(),
             self.nodes[master].label(),
@@ -73,7 +73,7 @@ impl Cluster {
         let shard = self.nodes[master].shard_id;
         self.set_shard(replica, shard);
         // After a power cut, a master waits only for the replicas in its file (`restart`).
-        self.save_later(master == self.me);
+        if master == self.me { self.save_later(true) } else { self.save_news_of(replica) }
     }
 
     /// Attaches the siblings that have named `master` before it was known here. Until their next heartbeat, the ingress
@@ -108,7 +108,7 @@ impl Cluster {
         let Some(master) = master.filter(|master| self.same_shard(*master, sender)) else {
             let shard = self.nodes[sender].shard_id;
             let slots = self.release_slots_of(sender);
-            self.log_notice(format!(
+            self.log_routine(format!(
                 "Node {label} is no longer primary of shard {shard}; removed all {slots} slot(s) it used to own"
             ));
             return;
@@ -123,7 +123,7 @@ impl Cluster {
         if self.nodes[master].config_epoch < epoch && master != self.me {
             self.nodes[master].config_epoch = epoch;
         }
-        self.log_notice(format!(
+        self.log_routine(format!(
             "A failover occurred in shard {}; node {label} failed over to node {} with a config epoch of {epoch}",
             self.nodes[master].shard_id,
             self.nodes[master].label()
@@ -250,6 +250,7 @@ impl Cluster {
                 "Taking over by force, although I'm not in sync. Acknowledged writes may be lost.".into(),
             );
         }
+        self.note_promotion(old_master);
         self.set_as_master(self.me);
         // The old master may have cast this shard's vote in any epoch so far.
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));

@@ -88,6 +88,11 @@ struct AnnouncedState {
 }
 
 impl Siblings {
+    /// The number of cores of this process.
+    pub(crate) fn cores(&self) -> usize {
+        self.ids.len() + 1
+    }
+
     pub(crate) fn any(&self) -> bool {
         !self.ids.is_empty()
     }
@@ -203,7 +208,7 @@ impl Cluster {
                 let ip = if header.ip.is_empty() { self.myself().address.ip.as_str() } else { header.ip };
                 self.nodes[index].address.ip = ip.into();
                 self.nodes[index].flags.set(Flags::EXTENSIONS, true);
-                self.save_later(false);
+                self.save_news_of(index);
             }
         }
         if let Some(node) = self.nodes.find(from) {
@@ -308,14 +313,15 @@ impl Cluster {
     }
 
     pub(crate) fn check_placement(&mut self) {
-        if !self.siblings.any() {
+        // While a cluster forms, its first masters have all votes.
+        if !self.siblings.any() || self.formation.digest != 0 {
             return;
         }
         let (half, beside) = (self.holds_half_of_votes(), self.is_beside_its_master());
         let (half_before, beside_before) = std::mem::replace(&mut self.siblings.warned, (half, beside));
         if half && !half_before {
             let (votes, all) = (self.process_votes(), self.size());
-            self.log_warning(format!(
+            self.log_routine_warning(format!(
                 "This process holds {votes} of the cluster's {all} votes: if it fails, no majority is left to \
                  fail over its primaries. Run primaries in at least three processes."
             ));

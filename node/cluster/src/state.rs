@@ -67,7 +67,7 @@ pub(crate) struct DeferredWork {
 impl DeferredWork {
     /// Requests that `nodes.conf` be saved, at least as durably as `save` says.
     pub(crate) fn request_save(&mut self, save: Save) {
-        self.save = self.save.max(Some(save));
+        self.save = Some(self.save.map_or(save, |earlier| earlier.and(save)));
     }
 }
 
@@ -114,6 +114,8 @@ pub struct Cluster {
     pub(crate) seeds: SeedAddresses,
     pub(crate) group: Group,
     pub(crate) role_balance: RoleBalance,
+    /// Since when news has been waiting for its save.
+    pub(crate) unsaved_since: Option<u64>,
     pub(crate) bans: Bans,
     pub(crate) links: Links,
     pub(crate) access: Access,
@@ -182,6 +184,7 @@ impl Cluster {
             seeds: SeedAddresses::default(),
             group: Group::default(),
             role_balance: RoleBalance::default(),
+            unsaved_since: None,
             bans: Bans::default(),
             links: Links::default(),
             access: Access::default(),
@@ -327,7 +330,7 @@ impl Cluster {
         if had_master && !myself {
             flags.set(Flags::MIGRATE_TO, true);
         }
-        self.todo.request_save(Save::Soon);
+        self.save_news_of(index);
         self.todo.update_state = true;
     }
 
@@ -350,8 +353,9 @@ impl Cluster {
         if self.manual.replica == Some(index) {
             self.reset_manual_failover();
         }
-        self.nodes.remove(index);
-        self.todo.request_save(Save::Soon);
+        // The file has no line for a node in a handshake.
+        let save = if self.nodes.remove(index).in_handshake() { Save::Batched } else { Save::Soon };
+        self.todo.request_save(save);
         self.todo.update_state = true;
     }
 
@@ -383,6 +387,15 @@ impl Cluster {
 
     pub(crate) fn log_notice(&mut self, text: String) {
         self.effects.push_back(Effect::Log { level: Level::Notice, text });
+    }
+
+    /// For a line that many cores have for one event. The process writes only some of them.
+    pub(crate) fn log_routine(&mut self, text: String) {
+        self.effects.push_back(Effect::Log { level: Level::Routine, text });
+    }
+
+    pub(crate) fn log_routine_warning(&mut self, text: String) {
+        self.effects.push_back(Effect::Log { level: Level::RoutineWarning, text });
     }
 
     pub(crate) fn log_warning(&mut self, text: String) {
@@ -419,9 +432,7 @@ impl Cluster {
         self.notify_siblings(now);
         self.hasten_tick(now);
         self.report_released_slots();
-        if let Some(save) = self.todo.save.take() {
-            self.effects.push_back(Effect::SaveConfig { save });
-        }
+        self.emit_save(now);
         self.effects.extend(self.queued_sends.drain(..));
     }
 

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use base::NodeId;
 use base::probe::{self, Mark};
 
+use crate::effects::Save;
 use crate::node::NodeIndex;
 use crate::state::Cluster;
 use crate::wire::{Body, Header, message_flag, own_flag};
@@ -64,12 +65,12 @@ impl Cluster {
         let label = self.nodes[candidate].label();
         if let Some(reason) = self.reason_to_deny(candidate, request, now) {
             self.tell_of_exclusion(candidate);
-            return self.log_warning(format!("Failover auth denied to {label} {reason}"));
+            return self.log_routine_warning(format!("Failover auth denied to {label} {reason}"));
         }
         if let Some((slot, owner)) = self.outdated_claim(candidate, request) {
             let (epoch, asked) = (self.nodes[owner].config_epoch, request.config_epoch);
             let reason = format!(": slot {slot} epoch ({epoch}) > reqEpoch ({asked})");
-            self.log_warning(format!("Failover auth denied to {label} {reason}"));
+            self.log_routine_warning(format!("Failover auth denied to {label} {reason}"));
             // The owner may be the failed master itself, which cannot send the UPDATE any more, so the voter must.
             return self.send_update(candidate, owner);
         }
@@ -82,10 +83,10 @@ impl Cluster {
             self.nodes[master].vote = Some(Box::new(Vote { candidate: request.sender, epoch, at: now }));
             self.note_vote(candidate, master, epoch);
         }
-        self.save_later(true);
+        self.todo.request_save(Save::Promise);
         // With a newer epoch in the header, the candidate could take this for a vote in a later ballot.
         self.send_to(candidate, self.packet_with(0, Body::AuthAck, |header| header.current_epoch = epoch));
-        self.log_notice(format!("Failover auth granted to {label} for epoch {epoch}"));
+        self.log_routine(format!("Failover auth granted to {label} for epoch {epoch}"));
     }
 
     fn reason_to_deny(&self, candidate: NodeIndex, request: &Header, now: u64) -> Option<String> {

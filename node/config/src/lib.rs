@@ -67,8 +67,8 @@ pub use special::CORES_MAX;
 pub use value::{
     AclPubsubDefault, Allowed, AppendFsync, BUFFER_CLASSES, BufferLimit, Cores, DisklessLoad, EndpointType,
     Layout, LogFormat, LogLevel, LogTimestamp, MaxmemoryPolicy, MismatchedFiles, MultiplexingApi, NoFailover,
-    ParallelScripts, PropagationError, REPLY_BUFFER, RdbFamily, RdbVersionCheck, SanitizeDumpPayload,
-    SavePoint, SlotBalance, StorageIo, Supervised, TlsAuthClients, notify, shutdown,
+    ParallelScripts, PropagationError, REPLY_BUFFER, RdbFamily, RdbVersionCheck, RoleBalance,
+    SanitizeDumpPayload, SavePoint, SlotBalance, StorageIo, Supervised, TlsAuthClients, notify, shutdown,
 };
 
 use std::collections::BTreeMap;

@@ -306,6 +306,8 @@ choice! {
     SlotBalance { Off = "off", Advise = "advise", Auto = "auto" }
     /// How the processes of a cluster share the keys (`cluster-layout`).
     Layout { Sharded = "sharded", Replicated = "replicated" }
+    /// Which masters are replaced to spread the votes (`cluster-role-balance`).
+    RoleBalance { Off = "off", Advise = "advise", Restore = "restore", Auto = "auto" }
     /// How a core waits for its sockets (`multiplexing-api`).
     MultiplexingApi { Auto = "auto", IoUring = "io_uring", Epoll = "epoll" }
     /// How snapshots are written and read (`storage-io`).

@@ -1,14 +1,14 @@
 //! Startup and shutdown of the process, on the main thread.
 //!
 //! Everything that can fail is tried before the first core starts, so that a failure gives one clear message and ends
-//! the process (exit code 1). Then the cores start one by one. Once all are up, the main thread lets them accept
+//! the process (exit code 1). Then the cores are built one by one. Once all are, the main thread lets them run and accept
 //! clients, and waits for SIGTERM, SIGINT or a message from a core.
 
 use std::cell::RefCell;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{fs, io};
 
 use base::NodeId;
@@ -37,6 +37,9 @@ use crate::process::{
 };
 use crate::storage::folders::{self, cluster_state, resize};
 use crate::{mesh, replication, shutdown, storage};
+
+/// With more cores than this, the log leaves out lines that they repeat.
+const FEW_CORES: usize = 4;
 
 /// Runs the process until it shuts down.
 ///
@@ -116,6 +119,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     if has_pid_file {
         let _ = fs::remove_file(&config.general.pidfile);
     }
+    process.log_bursts().sum_up(true);
     notice!("Ringmaster is now ready to exit, bye bye...");
     if clean { Ok(()) } else { Err("A core did not exit cleanly.".to_owned()) }
 }
@@ -224,7 +228,8 @@ fn write_pid_file(path: &str) -> bool {
     !path.is_empty() && write().inspect_err(warn).is_ok()
 }
 
-/// Starts all cores, one after another, and waits until each is up.
+/// Builds all cores, one after another, and waits until all are up. None runs before the last is built, or it would take
+/// the others for failed.
 fn start_cores(
     process: &Arc<Process>,
     config: &Config,
@@ -234,15 +239,19 @@ fn start_cores(
     store::hash::set_hash_seed(random_u64());
     let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
     let (report, reports) = channel();
-    let mut running = Vec::new();
+    let (mut running, mut signals) = (Vec::new(), Vec::new());
     for (i, setup) in setups.into_iter().enumerate() {
         let (process, config, ids, report) = (process.clone(), config.clone(), ids.clone(), report.clone());
-        let main = move || core_main(i as u16, process, config, ids, setup, report);
+        let (signal, may_run) = channel();
+        signals.push(signal);
+        let main = move || core_main(i as u16, process, config, ids, setup, report, may_run);
         let core = executor::spawn(&format!("core-{i}"), seats.get(i).cloned(), main);
         running.push(core.map_err(|e| format!("core-{i} did not start: {e}"))?);
-        // The thread reports once its core is up. If it cannot start, it reports an error or ends the process.
+        // The thread reports once its core is built. If it cannot start, it reports an error or ends the process.
         reports.recv().map_err(|e| format!("core-{i} did not start: {e}"))??;
     }
+    signals.iter().for_each(|signal| _ = signal.send(()));
+    reports.iter().take(running.len()).collect::<Result<(), String>>()?;
     Ok(running)
 }
 
@@ -254,9 +263,13 @@ fn core_main(
     ids: Vec<NodeId>,
     setup: CoreSetup,
     report: Sender<Result<(), String>>,
+    may_run: Receiver<()>,
 ) {
     if process.core_count() > 1 {
         log::set_core(index);
+    }
+    if process.core_count() > FEW_CORES {
+        log::set_bursts(process.log_bursts().clone());
     }
     let ring = match open_ring(&process, index, &config, &setup.mesh) {
         Ok(ring) => ring,
@@ -268,6 +281,13 @@ fn core_main(
     let listeners: Vec<_> = setup.bus.iter().chain(&setup.metrics).map(AsRawFd::as_raw_fd).collect();
     bus::open(&core, setup.bus);
     serve::open(&core, setup.metrics);
+    if report.send(Ok(())).is_err() || may_run.recv().is_err() {
+        // The start has failed, and the main thread is ending the process.
+        loop {
+            std::thread::park();
+        }
+    }
+    core.borrow().env.update_clock();
     // Must be set before the cluster state machine can name a master: the master's data must not mix with the data that
     // is being loaded from files.
     let now_ms = core.borrow().env.now_ms();

@@ -5,6 +5,7 @@ mod changes;
 mod checks;
 mod files;
 mod shortfalls;
+mod zones;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -65,7 +66,15 @@ fn name(machine: &Process) -> String {
 
 /// An empty server with two cores.
 fn machine(more: &[&str]) -> Process {
-    ringmaster(2, &[&["--cluster-node-timeout", "2000", "--repl-diskless-sync-delay", "0"], more].concat())
+    let options = [
+        "--cluster-node-timeout",
+        "2000",
+        "--repl-diskless-sync-delay",
+        "0",
+        "--cluster-role-balance",
+        "off",
+    ];
+    ringmaster(2, &[&options[..], more].concat())
 }
 
 /// Three machines, each with a master and a replica.

@@ -156,7 +156,9 @@ fn trio() -> [Process; 3] {
     processes
 }
 
-const FORMS: [&str; 8] = [
+const FORMS: [&str; 10] = [
+    "--cluster-role-balance",
+    "off",
     "--cluster-replicas",
     "1",
     "--cluster-processes",

@@ -41,7 +41,9 @@ struct Trio {
 
 impl Trio {
     fn start(cores: u16, more: &[&str]) -> Trio {
-        let args = [&["--cluster-replicas", "1"][..], &QUICK_SYNC, more].concat();
+        // Roles must not move back while a slow test still looks at them.
+        let args = [&["--cluster-replicas", "1", "--cluster-role-balance", "advise"][..], &QUICK_SYNC, more]
+            .concat();
         let processes = [(); 3].map(|()| ringmaster(cores, &args));
         let seeds = processes.each_ref().map(address).join(" ");
         for process in &processes {

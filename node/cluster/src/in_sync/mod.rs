@@ -96,6 +96,11 @@ impl Node {
 }
 
 impl Cluster {
+    /// Whether any shard is known to replicate synchronously.
+    pub(crate) fn knows_sets(&self) -> bool {
+        !self.in_sync.sets.is_empty()
+    }
+
     /// The set of the shard of `master`, if the shard replicates synchronously.
     fn set_of(&self, master: NodeIndex) -> Option<&InSyncSet> {
         let master = &self.nodes[master];

@@ -32,12 +32,13 @@ impl Cluster {
         let was_mine =
             known.is_some_and(|known| known.master == me.id && known.is_on()) && me.shard_id == set.shard;
         let is_replaced = was_mine && me.is_master() && master != me.id;
+        let save = if me.shard_id == set.shard { Save::Durable } else { Save::Promise };
         let has_new_voters = self.config.is_group && self.roster().voters != set.roster.voters;
         self.in_sync.sets.insert(set.shard, set);
         if has_new_voters {
             self.voters_changed();
         }
-        self.save_later(true);
+        self.todo.request_save(save);
         self.todo.failover = true;
         if is_replaced {
             self.give_way_to(master, epoch);
@@ -129,7 +130,7 @@ impl Cluster {
     pub(super) fn open_vote(&mut self, vote: OpenVote, epoch: u64) {
         if self.in_sync.open_votes.get(&vote).is_none_or(|known| *known < epoch) {
             self.in_sync.open_votes.insert(vote, epoch);
-            self.save_later(true);
+            self.todo.request_save(Save::Promise);
         }
     }
 

@@ -1,35 +1,25 @@
-//! Which node should have which role, so that the cluster survives the loss of any one machine.
+//! Which node should have which role, so that the cluster survives the loss of any one machine or availability zone.
 //!
-//! The nodes of a shard belong on different machines, and no machine should hold half of the votes. `formation` uses
-//! [`plan`] for a new cluster. Failovers move votes; `cluster-role-balance` names the replicas that should take over to
-//! spread them again, or lets them do it. Every node computes the same from the same table, so none has to lead.
+//! The nodes of a shard belong on different machines and in different zones, and none of these should hold half of the
+//! votes.
+//!
+//! - This file: where the nodes are, and the [`plan`] for a new cluster.
+//! - `votes`: which node of each shard is its master.
+//! - `balance`: spreads the votes again after failovers.
 
+mod balance;
 mod votes;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use balance::BalanceMode;
+pub(crate) use balance::RoleBalance;
 pub use votes::spread_votes;
 
 use crate::node::{Node, NodeIndex};
 use crate::publish::ProcessId;
 use crate::state::Cluster;
-
-/// Time between two looks at the roles, ms.
-const CHECK_MS: u64 = 1000;
-/// How long a takeover must have been advisable before anything is said or done, ms.
-const SETTLE_MS: u64 = 3000;
-/// Time between attempts, ms. One that fails has held up the writes of its shard.
-const RETRY_MS: u64 = 60_000;
-
-/// The state of `cluster-role-balance` on a replica.
-#[derive(Debug, Default)]
-pub(crate) struct RoleBalance {
-    next_check: u64,
-    /// When this replica acts; `None` while it should stay a replica.
-    due: Option<u64>,
-    advised: bool,
-}
 
 /// With fewer machines or zones, one of them has half of the votes in any layout.
 const FEWEST_TO_LOSE_ONE: usize = 3;
@@ -157,67 +147,30 @@ impl Cluster {
         &self.nodes[if self.nodes[node].sibling { self.me } else { node }].zone
     }
 
-    /// Whether this replica is among those whose takeover would spread the votes more evenly.
-    fn should_take_over(&self) -> bool {
-        let machines = Vec::from_iter(self.machines().into_iter().map(|(_, nodes)| nodes));
-        let voters = |nodes: &Vec<NodeIndex>| nodes.iter().filter(|n| self.nodes[**n].is_voter()).count();
-        let mut votes: Vec<usize> = machines.iter().map(voters).collect();
-        let places =
-            machines.iter().enumerate().flat_map(|(m, nodes)| nodes.iter().map(move |node| (*node, m)));
-        let machine_of: BTreeMap<NodeIndex, usize> = places.collect();
-        let masters = self.nodes.iter().filter(|(_, node)| node.is_voter());
-        let mut moves: Vec<(NodeIndex, usize, usize)> = masters
-            .flat_map(|(master, _)| self.candidates(master).map(move |replica| (master, replica)))
-            .filter_map(|(master, replica)| {
-                Some((replica, *machine_of.get(&master)?, *machine_of.get(&replica)?))
-            })
-            .collect();
-        // The greatest difference first, or a machine would give away a master that it needs back.
-        while let Some(&(replica, from, to)) =
-            moves.iter().max_by_key(|(_, from, to)| votes[*from].saturating_sub(votes[*to]))
-            && votes[from] > votes[to] + 1
-        {
-            if replica == self.me {
-                return true;
-            }
-            votes[from] -= 1;
-            votes[to] += 1;
-            moves.retain(|(other, ..)| self.nodes[*other].master != self.nodes[replica].master);
-        }
-        false
+    /// Whether two nodes have announced the same zone.
+    pub(crate) fn share_zone(&self, a: NodeIndex, b: NodeIndex) -> bool {
+        !self.zone_of(a).is_empty() && self.zone_of(a) == self.zone_of(b)
     }
 
-    /// `cluster-role-balance`, called periodically: a replica that should be a master takes over if `acts`, and
-    /// otherwise says so in the log.
-    pub fn balance_roles(&mut self, acts: bool, now: u64) {
-        if now < self.role_balance.next_check {
-            return;
-        }
-        let next_check = now + CHECK_MS;
-        let is_due = |_: &NodeIndex| self.is_ok() && self.can_take_over() && self.should_take_over();
-        let Some(master) = self.myself().master.filter(is_due) else {
-            self.role_balance = RoleBalance { next_check, ..RoleBalance::default() };
-            return;
+    fn zones(&self) -> BTreeSet<&str> {
+        self.nodes.iter().map(|(node, _)| self.zone_of(node)).filter(|zone| !zone.is_empty()).collect()
+    }
+
+    /// Whether some master has all its replicas in its own zone, although there is another.
+    pub fn has_shard_in_one_zone(&self) -> bool {
+        let mut masters = self.nodes.iter().filter(|(_, node)| node.is_voter() && !node.replicas.is_empty());
+        self.zones().len() > 1
+            && masters.any(|(master, node)| node.replicas.iter().all(|it| self.share_zone(*it, master)))
+    }
+
+    /// Whether a zone has half of the votes, although there are enough zones to avoid that.
+    pub fn has_zone_with_half_of_votes(&self) -> bool {
+        let votes = |zone| {
+            self.nodes.iter().filter(|(it, node)| node.is_voter() && self.zone_of(*it) == zone).count()
         };
-        self.role_balance.next_check = next_check;
-        if now < *self.role_balance.due.get_or_insert(now + SETTLE_MS) {
-            return;
-        }
-        if acts {
-            self.role_balance.due = Some(now + RETRY_MS);
-            self.log_notice(
-                "Starting a failover to rebalance roles: the machine of my primary runs too many primaries."
-                    .into(),
-            );
-            self.start_graceful_failover(master, now);
-        } else if !std::mem::replace(&mut self.role_balance.advised, true) {
-            let port = self.myself().main_port(self.config.tls_cluster);
-            self.log_warning(format!(
-                "The machine of my primary runs too many primaries. Send CLUSTER FAILOVER to this replica \
-                 (port {port}), or set cluster-role-balance to auto."
-            ));
-        }
-        self.finish(now);
+        let zones = self.zones();
+        zones.len() >= FEWEST_TO_LOSE_ONE
+            && zones.into_iter().any(|zone| votes(zone) * 2 >= self.size().max(1))
     }
 }
 

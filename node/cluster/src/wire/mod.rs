@@ -106,6 +106,8 @@ pub mod own_flag {
     /// With [`STALE`]: the sender has not even loaded a current append-only file. It shares a bit that only replicas use
     /// otherwise.
     pub const NO_AOF: u8 = UNREADY;
+    /// Without [`STALE`]: the sender is a master that `cluster-role-balance restore` may replace. It shares that bit too.
+    pub const STANDS_IN: u8 = UNREADY;
     /// The sender stores the in-sync sets of `synchronous-replication`, and follows them as a voter and as a replica.
     pub const KEEPS_SETS: u8 = 64;
     /// The sender is a replica that has asked for votes, and still counts them.

@@ -4,6 +4,7 @@ mod absent;
 mod access;
 mod addresses;
 mod announced;
+mod balance;
 mod candidacy;
 mod commands;
 mod cut_off;

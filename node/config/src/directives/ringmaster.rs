@@ -3,7 +3,7 @@
 use crate::kind::Kind;
 use crate::row::{PORT_MAX, group, number, one_of, special, yes_no};
 use crate::value::{
-    Cores, Layout, MismatchedFiles, MultiplexingApi, ParallelScripts, SlotBalance, StorageIo,
+    Cores, Layout, MismatchedFiles, MultiplexingApi, ParallelScripts, RoleBalance, SlotBalance, StorageIo,
 };
 
 group! {
@@ -65,9 +65,12 @@ group! {
     cluster_replicas: i32 = number("cluster-replicas", -1, 100, "-1");
     /// Number of processes that must meet before the cluster is created. 0 means one per entry in `cluster-seeds`.
     cluster_processes: u16 = number("cluster-processes", 0, 16384, "0");
-    /// `auto` promotes replicas until all hosts have about the same number of masters. `advise` only logs these
-    /// failovers.
-    cluster_role_balance: SlotBalance = one_of("cluster-role-balance", SlotBalance::WORDS, "advise");
+    /// Promotes replicas until the hosts have about the same number of masters, and no zone has half of them. `restore`
+    /// replaces only masters that an automatic failover has promoted, and `auto` any master. `advise` only logs what
+    /// `auto` would do.
+    cluster_role_balance: RoleBalance = one_of("cluster-role-balance", RoleBalance::WORDS, "restore");
+    /// Milliseconds for which a replica must have been healthy before `cluster-role-balance restore` promotes it.
+    cluster_role_balance_delay: u64 = number("cluster-role-balance-delay", 0, 86_400_000, "10000");
     /// Reply only when all in-sync replicas have the write, and elect only those replicas.
     synchronous_replication: bool = yes_no("synchronous-replication", "no");
     /// With `synchronous-replication`, let a request on the ingress write several slots, although a failover can apply it in

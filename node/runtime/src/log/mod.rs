@@ -3,11 +3,15 @@
 //! There is one log per process. Each line is a single write, so lines of several cores are not mixed. As in Redis,
 //! the file is opened for each line, so log rotation can move it at any time.
 
-use std::cell::Cell;
+mod bursts;
+
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, Write};
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, RwLock};
+
+pub use bursts::Bursts;
 
 use crate::clock;
 
@@ -31,6 +35,7 @@ static OUTPUT: RwLock<Output> =
 thread_local! {
     static CORE: Cell<Option<u16>> = const { Cell::new(None) };
     static ROLE: Cell<char> = const { Cell::new('M') };
+    static BURSTS: RefCell<Option<Arc<Bursts>>> = const { RefCell::new(None) };
 }
 
 /// The core and the role that the lines of a thread name.
@@ -104,9 +109,27 @@ pub fn role() -> char {
 
 /// Logs an event of the whole process, whichever core has noticed it.
 pub fn process_notice(text: &str) {
+    write_for_process(Level::Notice, text);
+}
+
+fn write_for_process(level: Level, text: &str) {
     let core = CORE.take();
-    write(Level::Notice, role(), text);
+    write(level, role(), text);
     CORE.set(core);
+}
+
+/// Counts the further routine lines of this thread in `bursts`.
+pub fn set_bursts(bursts: Arc<Bursts>) {
+    BURSTS.set(Some(bursts));
+}
+
+/// Writes a line that many cores have for one event, unless there were enough of its kind. A verbose log has them all.
+pub fn write_routine(level: Level, text: &str) {
+    let admits =
+        |bursts: &Arc<Bursts>| enabled(Level::Verbose) || bursts.admit(level, text, clock::unix_ms());
+    if enabled(level) && BURSTS.with_borrow(|bursts| bursts.as_ref().is_none_or(admits)) {
+        write(level, role(), text);
+    }
 }
 
 /// Whether lines of `level` are written.
@@ -204,6 +227,16 @@ fn local_time(format: Timestamp) -> String {
 macro_rules! notice {
     ($($arg:tt)*) => { $crate::log::write($crate::log::Level::Notice, $crate::log::role(), &format!($($arg)*)) };
 }
+/// Like [`notice`], by [`write_routine`].
+#[macro_export]
+macro_rules! routine {
+    ($($arg:tt)*) => { $crate::log::write_routine($crate::log::Level::Notice, &format!($($arg)*)) };
+}
+/// Like [`warning`], by [`write_routine`].
+#[macro_export]
+macro_rules! routine_warning {
+    ($($arg:tt)*) => { $crate::log::write_routine($crate::log::Level::Warning, &format!($($arg)*)) };
+}
 /// Logs a problem that needs an operator's attention.
 #[macro_export]
 macro_rules! warning {
@@ -227,4 +260,4 @@ macro_rules! debug {
         }
     };
 }
-pub use {debug, notice, verbose, warning};
+pub use {debug, notice, routine, routine_warning, verbose, warning};

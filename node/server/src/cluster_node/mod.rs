@@ -87,10 +87,11 @@ impl ClusterNode {
 
 /// Writes a line of a cluster state machine to the log.
 pub fn log(level: cluster::Level, text: &str) {
-    let level = match level {
-        cluster::Level::Verbose => Level::Verbose,
-        cluster::Level::Notice => Level::Notice,
-        cluster::Level::Warning => Level::Warning,
-    };
-    log::write(level, log::role(), text);
+    match level {
+        cluster::Level::Verbose => log::write(Level::Verbose, log::role(), text),
+        cluster::Level::Routine => log::write_routine(Level::Notice, text),
+        cluster::Level::Notice => log::write(Level::Notice, log::role(), text),
+        cluster::Level::RoutineWarning => log::write_routine(Level::Warning, text),
+        cluster::Level::Warning => log::write(Level::Warning, log::role(), text),
+    }
 }

@@ -58,36 +58,38 @@ impl ClusterNode {
 /// Saves the state of the cluster state machine as durably as `save` says.
 pub fn save_nodes_conf(core: &mut Core, save: Save) {
     // A change that waits for an fsync must outlive a kill meanwhile, like any other: the node acts on it already.
-    for save in [Save::Soon, Save::Durable].into_iter().filter(|step| *step <= save) {
-        let write = core.node.nodes_file.request(save);
-        write_nodes_conf(core, write);
-    }
+    let first = (save == Save::Durable).then(|| core.node.nodes_file.request(Save::Soon));
+    let second = core.node.nodes_file.request(save);
+    let mut content = None;
+    first.into_iter().chain([second]).for_each(|write| write_nodes_conf(core, write, &mut content));
 }
 
 /// Syncs changes to disk that nothing waits for.
 pub fn sync_nodes_conf(core: &mut Core) {
     let write = core.node.nodes_file.request_sync();
-    write_nodes_conf(core, write);
+    write_nodes_conf(core, write, &mut None);
 }
 
 fn nodes_conf_path(env: &Env) -> PathBuf {
     folders::cluster_file(env.config(), env.location())
 }
 
-fn write_nodes_conf(core: &mut Core, write: Write) {
+/// `content` keeps the text for another write of the same state.
+fn write_nodes_conf(core: &mut Core, write: Write, content: &mut Option<String>) {
     if write == Write::Nothing {
         return;
     }
-    let (file, content) = (nodes_conf_path(&core.env), core.cluster.nodes_conf());
+    let (file, content) =
+        (nodes_conf_path(&core.env), content.get_or_insert_with(|| core.cluster.nodes_conf()));
     if write == Write::Soon {
-        if let Err(e) = core.node.nodes_file.write_unsynced(&file, &content) {
+        if let Err(e) = core.node.nodes_file.write_unsynced(&file, content) {
             core.node.failed_nodes_conf(&mut core.clients, &e);
         }
         return;
     }
     // The event loop owns the ring and must submit the fsync.
     core.scheduler.keep_awake();
-    if core.node.nodes_file.begin_quick_save(&file, &content) {
+    if core.node.nodes_file.begin_quick_save(&file, content) {
         return probe::mark(Mark::ClusterStateIsSavedQuickly);
     }
     match Replacement::write(&file, content.as_bytes()) {
@@ -145,12 +147,12 @@ fn saved_nodes_conf(core: &mut Core) {
     while let Some(held) = core.node.nodes_file.next_released() {
         send_held(core, held);
     }
-    write_nodes_conf(core, write);
+    write_nodes_conf(core, write, &mut None);
 }
 
 /// Writes and syncs all changes, blocking. For the end of the process.
 pub fn finish_nodes_conf(core: &mut Core) {
-    if core.node.nodes_file.abandon_save() {
+    if core.node.nodes_file.abandon_save() || core.cluster.has_unsaved_news() {
         match write_atomically(&nodes_conf_path(&core.env), core.cluster.nodes_conf().as_bytes()) {
             Ok(()) => {
                 quick_file::remove(&nodes_conf_path(&core.env));

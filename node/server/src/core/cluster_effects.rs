@@ -4,8 +4,8 @@ use std::iter;
 
 use base::NodeId;
 use base::probe::{self, Mark};
-use cluster::{Effect, SiblingMessage};
-use config::{Config, SlotBalance};
+use cluster::{BalanceMode, Effect, Save, SiblingMessage};
+use config::{Config, RoleBalance};
 use runtime::log;
 
 use crate::client::pause::{PauseReason, PauseScope};
@@ -33,6 +33,7 @@ impl Core {
         }
         if self.env.index() == 0 {
             self.node.warn_of_open_bus(self.group.cluster().unwrap_or(&self.cluster));
+            self.env.process().log_bursts().sum_up(false);
         }
         self.cluster_changed();
         sync_nodes_conf(self);
@@ -62,9 +63,17 @@ impl Core {
         if self.env.index() == 0 && !self.loading.is_loading() {
             self.cluster.advise_if_idle(!config.cluster_seeds.is_empty(), now);
         }
-        if config.cluster_role_balance != SlotBalance::Off {
-            self.cluster.balance_roles(config.cluster_role_balance == SlotBalance::Auto, now);
-        }
+        let mode = match config.cluster_role_balance {
+            RoleBalance::Off => BalanceMode::Off,
+            RoleBalance::Advise => BalanceMode::Advise,
+            RoleBalance::Restore => BalanceMode::Restore(config.cluster_role_balance_delay),
+            RoleBalance::Auto => BalanceMode::Auto,
+        };
+        let has_aof = self.aof.is_in_force() && !self.aof.has_error();
+        let can_store = (has_aof || !self.env.config().persistence.appendonly)
+            && !self.node.cannot_save()
+            && !self.saves.blocks_writes(self.env.config());
+        self.cluster.balance_roles(mode, can_store, now);
     }
 
     fn apply_cluster_effect(&mut self, effect: Effect) {
@@ -236,7 +245,7 @@ impl Core {
                 Effect::SaveConfig { save } => Some(*save),
                 _ => None,
             });
-            if let Some(save) = saves.max() {
+            if let Some(save) = saves.reduce(Save::and) {
                 save_nodes_conf(self, save);
             }
             effects.into_iter().for_each(|effect| self.apply_cluster_effect(effect));

@@ -188,7 +188,7 @@ fn apply_effects(core: &mut Core) -> bool {
     let saves = effects
         .iter()
         .filter_map(|effect| if let Effect::SaveConfig { save } = effect { Some(*save) } else { None });
-    if let Some(save) = saves.max() {
+    if let Some(save) = saves.reduce(cluster::Save::and) {
         file::save(core, save);
     }
     let has_any = !effects.is_empty();

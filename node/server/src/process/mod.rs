@@ -35,6 +35,7 @@ pub mod users;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use acl::Users;
@@ -44,6 +45,7 @@ pub use location::CoreLocation;
 pub use logging::{configure_log, fatal, open_log};
 use runtime::clock::SteadyClock;
 use runtime::coordinator::{CoordinatorLock, CoreThreads};
+use runtime::log::Bursts;
 use runtime::ring::Api;
 use runtime::storage::Storage;
 use runtime::{clock, executor};
@@ -103,6 +105,7 @@ pub struct Process {
     /// The number of cores that have replicas.
     cores_with_replicas: AtomicUsize,
     client_moves: ClientMoves,
+    log_bursts: Arc<Bursts>,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
     loading: AtomicUsize,
@@ -128,6 +131,7 @@ impl Process {
             cores.iter().all(|core| core.seat.is_some()),
         );
         Process {
+            log_bursts: Arc::default(),
             storage: Storage::default(),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             suspended_scripts: AtomicUsize::new(0),
@@ -153,6 +157,11 @@ impl Process {
             stopping,
             loading,
         }
+    }
+
+    /// The routine log lines that the cores have written lately.
+    pub fn log_bursts(&self) -> &Arc<Bursts> {
+        &self.log_bursts
     }
 
     /// A process of `cores` cores that listens nowhere and has the default users.

@@ -136,6 +136,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         writes_across_cores: config.ringmaster.synchronous_replication_cross_slot,
         has_aof: config.persistence.appendonly,
         standard_elections: false,
+        least_batch_ms: 0,
     }
 }
 

@@ -5,7 +5,7 @@ use base::probe::{self, Mark};
 use commands::{CommandResult, Error, error};
 use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
-use runtime::log::{notice, warning};
+use runtime::log::{notice, routine, warning};
 
 use crate::client::connection::Client;
 use crate::core::Core;
@@ -74,9 +74,9 @@ impl Replication {
             client.set_nodelay(false);
         }
         if self.is_sending_snapshot() {
-            notice!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
+            routine!("Current BGSAVE has socket target. Waiting for next BGSAVE for SYNC");
         } else if config.repl_diskless_sync && can_wait && config.repl_diskless_sync_delay > 0 {
-            notice!("Delay next BGSAVE for diskless SYNC");
+            routine!("Delay next BGSAVE for diskless SYNC");
         } else {
             self.full_sync.request_now();
         }
@@ -98,7 +98,7 @@ pub(super) fn accept_replica(
     if replica.filter != Filter::default() && !replica.supports_eof_marker {
         return Err(FILTER_NEEDS_EOF);
     }
-    notice!("Replica {} asks for synchronization", replica.name());
+    routine!("Replica {} asks for synchronization", replica.name());
     let resumes = resumes.map(|(id, wanted)| Some((id, parse_integer(wanted)?)));
     if resumes == Some(None) {
         warning!("Replica {} asks for synchronization but with a wrong offset", client.peer());
@@ -222,7 +222,7 @@ impl Stream {
         let second = self.second_id();
         let asked = String::from_utf8_lossy(id);
         match refusal {
-            FullSyncReason::Requested => notice!("Full resync requested by replica {peer}"),
+            FullSyncReason::Requested => routine!("Full resync requested by replica {peer}"),
             FullSyncReason::OtherStream => notice!(
                 "Partial resynchronization not accepted: Replication ID mismatch (Replica asked for '{asked}', my \
              replication IDs are '{}' and '{second}')",

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
 use replication::{Handshake, ReplicaInfo, SnapshotReceiver, SyncReply};
-use runtime::log::{notice, warning};
+use runtime::log::{notice, routine, routine_warning, warning};
 use runtime::{allocator, executor};
 use rustls::ClientConfig;
 use tls::channel::Channel;
@@ -144,8 +144,8 @@ impl<'a> LinkTask<'a> {
     ) -> Result<Connection<'_>, Ended> {
         self.report(Link::Connecting)?;
         let MasterReport { host: name, port, .. } = self.with_source(|source| source.master.clone())?;
-        notice!("Connecting to PRIMARY {name}:{port}");
-        notice!("PRIMARY <-> REPLICA sync started");
+        routine!("Connecting to PRIMARY {name}:{port}");
+        routine!("PRIMARY <-> REPLICA sync started");
         let address = executor::resolve(&name, port).await;
         let address =
             address.map_err(|e| Ended::Broken(format!("Unable to connect to PRIMARY {name}: {e}")))?;
@@ -172,7 +172,9 @@ impl<'a> LinkTask<'a> {
             (Ended::NoTurn, _) => notice!(
                 "PRIMARY <-> REPLICA sync: Waiting for the full sync of another core, because of maxmemory"
             ),
-            (Ended::Broken(why), Ok(address)) => warning!("The link to PRIMARY {address} is down: {why}"),
+            (Ended::Broken(why), Ok(address)) => {
+                routine_warning!("The link to PRIMARY {address} is down: {why}")
+            }
             (Ended::Unusable(why), Ok(address)) => {
                 warning!("Replication from {address} has stopped: {why}. REPLICAOF starts it again.")
             }
@@ -242,7 +244,7 @@ impl Connection<'_> {
                 upstream.left_behind = true;
             }
             let answer = handshake.receive(self.received());
-            handshake.notes().iter().for_each(|note| notice!("{note}"));
+            handshake.notes().iter().for_each(|note| routine!("{note}"));
             if let Some((answer, used)) = answer.map_err(|failure| Ended::Broken(failure.to_string()))? {
                 self.rest.start += used;
                 return Ok(answer);
@@ -258,13 +260,13 @@ impl Connection<'_> {
     ) -> Result<(), Ended> {
         match payload.length() {
             Some(length) => {
-                notice!("PRIMARY <-> REPLICA sync: receiving {length} bytes from primary to parser")
+                routine!("PRIMARY <-> REPLICA sync: receiving {length} bytes from primary to parser")
             }
             None => {
-                notice!("PRIMARY <-> REPLICA sync: receiving streamed RDB from primary with EOF to parser")
+                routine!("PRIMARY <-> REPLICA sync: receiving streamed RDB from primary with EOF to parser")
             }
         }
-        notice!("PRIMARY <-> REPLICA sync: Loading DB in memory");
+        routine!("PRIMARY <-> REPLICA sync: Loading DB in memory");
         let mut memory = 0;
         let outcome = async { install(self.load(payload, &mut memory).await?).await }.await;
         self.task.core.borrow_mut().replication.add_staged_bytes(-memory);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use base::probe::{self, Mark};
 use replication::{History, Id, SyncReply};
 use runtime::executor;
-use runtime::log::notice;
+use runtime::log::{notice, routine};
 
 use crate::client::connection::Client;
 use crate::core::Core;
@@ -49,7 +49,7 @@ pub fn forget_client(core: &mut Core, client: &Client) {
     if client.is_master() {
         replication.inbound = Inbound::default();
         if replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client)) {
-            notice!("Connection with primary lost.");
+            routine!("Connection with primary lost.");
             reconnect(core);
         }
     }
@@ -119,7 +119,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
     core.replication.drop_replicas(&mut core.clients);
-    notice!("PRIMARY <-> REPLICA sync: Flushing old data");
+    routine!("PRIMARY <-> REPLICA sync: Flushing old data");
     let stream_db = staged.stream_db();
     let counts = staged.install(core, ExistingKeys::Replaced).map_err(load_failed)?;
     // No file has these keys yet. That there are none must be saved too.

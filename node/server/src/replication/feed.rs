@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use config::{BufferLimit, Config};
 use replication::Chunk;
-use runtime::log::{notice, warning};
+use runtime::log::{notice, routine_warning, warning};
 use runtime::{allocator, executor};
 
 use crate::client::Clients;
@@ -104,7 +104,7 @@ impl Replication {
         if !client.is_replica() {
             return drop(self.stream.replicas.take(core, index));
         }
-        warning!("Connection with replica {} lost.", client.peer());
+        routine_warning!("Connection with replica {} lost.", client.peer());
         let scope = self.scope_of(index);
         self.change(scope, |stream| {
             stream.replicas.take(core, index);

@@ -20,7 +20,7 @@ use rdb::format::Family;
 use replication::{Framing, MARK_LEN};
 use runtime::executor;
 use runtime::executor::File;
-use runtime::log::{notice, warning};
+use runtime::log::{notice, routine, warning};
 use store::SlotSet;
 
 use crate::client::connection::Client;
@@ -321,7 +321,7 @@ impl Replication {
 fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
     let Group { scope, receivers, to_sockets, .. } = group;
     let target = if to_sockets { "replicas sockets" } else { "disk" };
-    notice!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
+    routine!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
     let number = core.replication.full_sync.begin();
     core.replication.change(scope, |stream| {
         let (id, offset) = (stream.history.id, stream.offset());
@@ -442,7 +442,7 @@ fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
             notice!("RDB transfer completed, rdb only replica ({name}) should be disconnected asap");
             core.clients.get_mut(index).into_iter().for_each(Client::close_after_reply);
         }
-        ReplicaState::Loading => notice!(
+        ReplicaState::Loading => routine!(
             "Streamed replica synchronization with replica {name} succeeded (socket). Waiting for REPLCONF ACK from \
              replica to enable streaming"
         ),

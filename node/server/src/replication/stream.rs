@@ -3,7 +3,7 @@
 use replication::{Backlog, History, Id};
 use resp::Segment;
 use runtime::allocator;
-use runtime::log::{notice, warning};
+use runtime::log::{notice, routine, warning};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
@@ -129,7 +129,7 @@ impl Stream {
         if self.backlog.is_none() {
             self.restart(History::new(random_id()), self.offset);
             let (id, second) = (self.history.id, self.second_id());
-            notice!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
+            routine!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
         }
     }
 
@@ -178,7 +178,7 @@ impl Stream {
     pub(super) fn resume(&mut self, id: Option<Id>) -> bool {
         let (offset, new_id) = (self.offset(), id.filter(|id| *id != self.history.id));
         if let Some(id) = new_id {
-            notice!("Primary replication ID changed to {id}");
+            routine!("Primary replication ID changed to {id}");
             self.history.promote(id, offset);
         }
         self.change_backlog(|backlog| _ = backlog.get_or_insert_with(|| Backlog::new(offset)));

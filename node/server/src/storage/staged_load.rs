@@ -15,7 +15,7 @@ use rdb::format::Family;
 use rdb::load::{Event, Key, LoadError, Loader};
 use replication::Id;
 use runtime::allocator;
-use runtime::log::notice;
+use runtime::log::{notice, routine};
 use store::{Databases, DbIndex, SlotTable};
 
 use crate::core::Core;
@@ -220,10 +220,10 @@ impl StagedLoad {
             _ => {}
         }
         match name {
-            b"redis-ver" | b"valkey-ver" => notice!("Loading RDB produced by version {shown}"),
+            b"redis-ver" | b"valkey-ver" => routine!("Loading RDB produced by version {shown}"),
             b"used-mem" => {
                 let bytes: f64 = shown.parse().unwrap_or(0.0);
-                notice!("RDB memory usage when created {:.2} Mb", bytes / f64::from(1 << 20));
+                routine!("RDB memory usage when created {:.2} Mb", bytes / f64::from(1 << 20));
             }
             b"repl-id" => self.stream.0 = Id::parse(text),
             name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),

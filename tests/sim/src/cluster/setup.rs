@@ -125,6 +125,7 @@ impl World {
             standard_elections: self.options.standard_every.is_some_and(|n| process.is_multiple_of(n)),
             // The keys of moves survive a power cut here, as with `appendfsync always`.
             syncs_set_slot: self.options.moves,
+            least_batch_ms: process as u64 % 2 * 2000,
             ..Config::default()
         };
         let id = self.random.node_id();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use base::NodeId;
-use cluster::{Cluster, ConnectFailure, Effect, Random, Replication, SiblingMessage};
+use cluster::{BalanceMode, Cluster, ConnectFailure, Effect, Random, Replication, SiblingMessage};
 use foldhash::HashMap;
 
 use crate::checks::Checks;
@@ -239,6 +239,10 @@ impl World {
         }
         self.replicate(i);
         self.with(i, |brain, now| brain.tick(now));
+        if !self.nodes[i].config.standard_elections {
+            let mode = BalanceMode::Restore(self.options.node_timeout);
+            self.with(i, |brain, now| brain.balance_roles(mode, true, now));
+        }
         self.sync(i);
         Some(i)
     }

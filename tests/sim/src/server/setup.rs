@@ -147,6 +147,9 @@ impl Setup {
         if machines > 1 && tuning.len().is_multiple_of(3) {
             tuning.push(("cluster-secret", "shared"));
         }
+        if shape == Shape::Replicated {
+            tuning.push(("cluster-role-balance-delay", ["0", "1000"][tuning.len() % 2]));
+        }
         let delay = |dice: &mut Dice, most| {
             if dice.chance(35) { dice.micros(most / 10, most) } else { Duration::ZERO }
         };

@@ -102,6 +102,14 @@ pub const CHECKS: &[Check] = &[
             machines.len() > 1 && all > 0 && machines.iter().any(|nodes| votes(nodes) * 2 >= all)
         },
     ),
+    warning(
+        "zone_with_half_of_votes",
+        "One availability zone holds at least half of the votes, so the cluster cannot survive its loss",
+        |core| core.cluster.has_zone_with_half_of_votes(),
+    ),
+    warning("shard_in_one_zone", "A master and all its replicas are in one availability zone", |core| {
+        core.cluster.has_shard_in_one_zone()
+    }),
 ];
 
 /// Runs all checks.
