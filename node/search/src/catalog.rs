@@ -13,6 +13,11 @@ use crate::{Command, Error, Result};
 /// The most indexes, and the most aliases.
 const NAMES_MAX: usize = 10_000;
 
+/// Whether one of the [`Indexes::commands`] makes an alias.
+pub fn is_alias(command: &Command) -> bool {
+    command[0] == b"FT.ALIASADD"
+}
+
 /// All indexes of a core. They are about the keys of database 0.
 #[derive(Default)]
 pub struct Indexes {
@@ -20,6 +25,8 @@ pub struct Indexes {
     aliases: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Dropped indexes, which are freed in steps.
     dropped: Vec<Index>,
+    /// The names of those that the last [`Indexes::clear`] has dropped.
+    flushed: Vec<Vec<u8>>,
     /// The keyspace must be told which keys to list.
     has_new_prefixes: bool,
     /// See [`Indexes::generation`].
@@ -142,10 +149,26 @@ impl Indexes {
     /// Drops all indexes.
     pub fn clear(&mut self) {
         if !self.indexes.is_empty() {
+            self.flushed = self.indexes.keys().cloned().collect();
             self.dropped.extend(std::mem::take(&mut self.indexes).into_values());
             self.aliases.clear();
             self.note_definitions();
         }
+    }
+
+    /// The indexes that [`Indexes::clear`] has dropped, and that were not created again.
+    pub fn flushed(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.flushed.iter().filter(|name| !self.indexes.contains_key(*name))
+    }
+
+    /// Whether there are any.
+    pub fn was_flushed(&self) -> bool {
+        self.flushed().next().is_some()
+    }
+
+    /// Empties [`Indexes::flushed`].
+    pub fn forget_flush(&mut self) {
+        self.flushed = Vec::new();
     }
 
     /// Reads the keys again that have changed since the last call. Whole slots are left to [`Index::scan`].

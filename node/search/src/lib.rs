@@ -35,7 +35,7 @@ mod words;
 
 use std::fmt;
 
-pub use catalog::Indexes;
+pub use catalog::{Indexes, is_alias};
 pub use index::Index;
 pub use info::Summary;
 pub use job::{Job, KeyFilter, Scope, Statistics};

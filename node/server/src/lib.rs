@@ -11,6 +11,7 @@ mod command;
 mod connections;
 mod coordinator;
 mod core;
+mod definitions;
 mod defrag;
 mod eviction;
 mod exec;

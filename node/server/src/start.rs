@@ -24,9 +24,10 @@ use crate::cluster_node::bus;
 use crate::core::event_loop::EventLoop;
 use crate::core::message::Message;
 use crate::core::{Core, Shared, cron};
+use crate::definitions::{align_at_start, awaits_functions};
 use crate::group;
 use crate::ingress::follow;
-use crate::ingress::import::{awaits_functions, import_files, share_functions};
+use crate::ingress::import::import_files;
 use crate::mesh::Mesh;
 use crate::metrics::{probes, serve};
 use crate::process::folders::folder;
@@ -346,8 +347,9 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
     };
     if is_last && imports {
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));
+        align_at_start(&core).await;
     } else if is_last {
-        share_functions(&core).await;
+        align_at_start(&core).await;
         storage::restore_position(&core).await;
     }
     if is_last {

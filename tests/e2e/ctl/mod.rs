@@ -3,7 +3,9 @@
 mod backup;
 mod changes;
 mod checks;
+mod definitions;
 mod files;
+mod setup;
 mod shortfalls;
 mod zones;
 

@@ -177,11 +177,11 @@ fn new_cores_have_the_functions() {
             all_have_them(&server, cores);
             server.process.kill();
         }
-        // They are in the new cores' own files, and stay deleted elsewhere.
+        // They stay deleted.
         server.resume(&["--cores", "3"]);
         assert_eq!(server.core(0).line("FUNCTION FLUSH").text(), "OK");
-        assert!(!server.restart(&["--cores", "3"]).contains("taken from another core"));
-        assert_eq!(server.core(2).line("FCALL seven 0"), Value::Integer(7));
+        server.restart(&["--cores", "3"]);
+        assert_eq!(server.core(2).line("FUNCTION LIST"), Value::Array(Vec::new()));
         assert_eq!(server.core(0).line("FUNCTION LIST"), Value::Array(Vec::new()));
     }
 }

@@ -1,7 +1,7 @@
 //! What a command does on the ingress, the port on which the cores of a process act as one server.
 
 use crate::args::Args;
-use crate::table::{BLOCKING, Command, Group};
+use crate::table::{BLOCKING, Command, Group, WRITE};
 
 /// How a command runs on the ingress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -178,6 +178,14 @@ impl Command {
         self.group == Group::Search
     }
 
+    /// Whether the command changes the function libraries or the search indexes of the process, on any port.
+    #[inline]
+    pub fn is_definition(&self) -> bool {
+        matches!(self.cross_core, CrossCore::Exclusive)
+            && self.has(WRITE)
+            && matches!(self.group, Group::Search | Group::Scripting)
+    }
+
     /// Whether this call may read keys that it does not name: SORT with BY or GET.
     #[inline]
     pub fn has_patterns(&self, args: &Args<'_>) -> bool {
@@ -205,7 +213,7 @@ impl Command {
 mod tests {
     use super::*;
     use crate::table::keys::RO;
-    use crate::table::{Find, Run, WRITE, all};
+    use crate::table::{Find, Run, all};
 
     fn rows() -> impl Iterator<Item = &'static Command> {
         all()

@@ -134,7 +134,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Deletes a library.",
         tips: ALL_SHARDS,
-        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::FunctionDelete),
         ..ROW
     },
@@ -160,7 +160,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Deletes all functions.",
         tips: ALL_SHARDS,
-        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::FunctionFlush),
         ..ROW
     },
@@ -213,7 +213,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Loads a library.",
         tips: ALL_SHARDS,
-        cross_core: CrossCore::AllCores(Merge::Any, ATOMIC),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::FunctionLoad),
         ..ROW
     },
@@ -227,7 +227,7 @@ const FUNCTION_SUBCOMMANDS: &[Command] = &[
         since: "7.0.0",
         summary: "Loads the libraries of a payload.",
         tips: ALL_SHARDS,
-        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
+        cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::FunctionRestore),
         ..ROW
     },

@@ -8,10 +8,11 @@ const SEARCH_ROW: Command =
 pub(super) const ROWS: &[Command] = &[
     Command {
         name: "ft._list",
-        arity: 1,
+        arity: -1,
+        syntax: "[DEFINITIONS]",
         flags: READONLY,
         reach: Reach::Index(IndexUse::Filters),
-        summary: "Lists the indexes.",
+        summary: "Lists the indexes, or the commands that define them.",
         run: Run::Server(ServerCommand::FtList),
         ..SEARCH_ROW
     },

@@ -258,6 +258,7 @@ impl Core {
         self.apply_cluster_effects();
         blocking::end_hopeless_waits(self);
         migration::close_replaced_senders(self);
+        crate::definitions::review(self);
         self.data.accept_equal_copies(self.cluster.config().synchronous || self.cluster.has_open_slots());
         let id: NodeId = self.cluster.my_id();
         if self.mesh.node_id(self.env.index()) != id {

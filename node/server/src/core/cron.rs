@@ -105,6 +105,7 @@ impl Core {
         if self.env.index() == 0 {
             storage::renew_offset(self, self.env.config().replication.repl_backlog_size / 16);
         }
+        crate::definitions::review(self);
         tracking::limit_tracking(self);
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);

@@ -42,6 +42,7 @@ use crate::cluster_node::ClusterNode;
 use crate::cluster_node::maintenance::Maintenance;
 use crate::coordinator::Coordinator;
 use crate::core::message::Message;
+use crate::definitions::Alignment;
 use crate::defrag::Defrag;
 use crate::eviction::Eviction;
 use crate::group::Group;
@@ -93,6 +94,7 @@ pub struct Core {
     pub monitors: Monitors,
     pub tracking: Tracking,
     pub scripting: Scripting,
+    pub alignment: Alignment,
     pub blocked: BlockedClients,
     pub eviction: Eviction,
     pub defrag: Defrag,
@@ -149,6 +151,7 @@ impl Core {
             monitors: Monitors::default(),
             tracking: Tracking::default(),
             scripting: Scripting::new(&config),
+            alignment: Alignment::default(),
             blocked: BlockedClients::new(index),
             eviction: Eviction::default(),
             defrag: Defrag::default(),

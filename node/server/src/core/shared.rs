@@ -1,6 +1,7 @@
 //! What the cores share, beyond the basics that are in `Process`.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use config::Config;
 
@@ -23,6 +24,8 @@ pub struct Shared {
     pub turns: Turns,
     /// The subscriptions of each core.
     pub directories: Vec<Arc<Directory>>,
+    /// Some core has had a function library or a search index.
+    pub has_definitions: AtomicBool,
     /// What the cores have published of their memory.
     pub memory: SharedMemory,
     /// The save that all cores take part in.
@@ -45,6 +48,7 @@ impl Shared {
             journals: Journals::new(cores),
             turns: Turns::new(cores),
             directories: (0..cores).map(|_| Arc::default()).collect(),
+            has_definitions: AtomicBool::new(false),
             memory: SharedMemory::new(cores),
             commits: Commits::default(),
             offers: Offers::default(),

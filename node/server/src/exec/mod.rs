@@ -192,7 +192,7 @@ impl Core {
             self.ingress.await_journal(client);
             return Ok(());
         }
-        let next = if client.is_ingress() || command.is_search() {
+        let next = if client.is_ingress() || command.is_search() || command.is_definition() {
             ingress::run_request(self, client, command, args, slot)
         } else {
             Next::RunHere

@@ -136,7 +136,9 @@ pub(super) fn path_of(
         }
         (_, KeySlots::In(_)) if command.has_patterns(args) => return Path::AnyCore,
         (_, KeySlots::In(_)) => matches!(command.run, Run::Data(_)),
-        (_, KeySlots::None) if command.is_script() || command.is_on_all_keys() => return Path::AnyCore,
+        (_, KeySlots::None) if command.is_script() || command.is_on_all_keys() || command.is_definition() => {
+            return Path::AnyCore;
+        }
         (_, KeySlots::None) => false,
     };
     let is_plain =

@@ -53,6 +53,7 @@ use bytes::Bytes;
 use commands::table::CommandRef;
 use commands::{Args, Error, table};
 use config::Config;
+pub use libraries::{LibraryChange, LibraryScope};
 use runtime::clock::TscInstant;
 use scripting::{Engine, Settings, Usage, Version};
 
@@ -100,6 +101,7 @@ pub enum Demotion {
 pub struct Scripting {
     /// The Lua engine with all loaded scripts and functions.
     engine: Engine,
+    libraries: libraries::Libraries,
     /// The current script, also while it is suspended.
     running: Option<RunningScript>,
     /// How to resume the current script; `None` unless it is suspended.
@@ -144,6 +146,7 @@ impl Scripting {
         let memory_limit = config.limits.lua_memory_limit;
         Scripting {
             engine: Engine::new(Settings { version, memory_limit, seed: random_u64() as u32 }),
+            libraries: libraries::Libraries::default(),
             running: None,
             suspended: None,
             suspended_at_sibling: None,

@@ -13,6 +13,7 @@ use resp::Reply;
 use scripting::{Flags, Function, Script, Step, Text};
 
 use crate::core::Core;
+use crate::definitions::may_lack_functions;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
@@ -228,11 +229,4 @@ impl Scripting {
             Code::Function(function) => engine.start_function(function, keys, args, reply.proto),
         }
     }
-}
-
-/// Whether this core is a replica without a link, beside masters whose keys its clients of the ingress use.
-fn may_lack_functions(core: &Core) -> bool {
-    core.replication.is_replica()
-        && !core.replication.facts().link_up
-        && !core.cluster.is_process_of_replicas()
 }

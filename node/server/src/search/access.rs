@@ -10,7 +10,7 @@ use commands::{Args, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::search::answering_cores;
+use crate::search::defining_cores;
 
 /// Checks a command against the indexes of one core.
 pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_>) -> Result<(), Denial> {
@@ -43,7 +43,7 @@ pub fn find_denial(core: &mut Core, call: &Call<'_>) -> Result<Option<Denial>, E
         return Ok(None);
     }
     let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
-    let cores = answering_cores(core)?;
+    let cores = defining_cores(core)?;
     let answers =
         core.visit_cores(&cores, |core| check(core.data.indexes(), user, command, &Args::new(words)));
     Ok(answers.into_iter().find_map(Result::err))

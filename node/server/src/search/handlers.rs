@@ -16,7 +16,9 @@ use crate::core::Core;
 use crate::ingress::admit_across_cores;
 use crate::mesh::sized_message::Parcel;
 use crate::search::upkeep::{Progress, complete};
-use crate::search::{INDEX_DOES_NOT_FIT, agreed_definition, answering_cores, refusal};
+use crate::search::{
+    INDEX_DOES_NOT_FIT, NEEDS_INGRESS, agreed_definition, answering_cores, defining_cores, refusal,
+};
 
 const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
 
@@ -24,11 +26,12 @@ const UNKNOWN_INDEX: Error = Error::new("Unknown index name");
 const UNKNOWN_INDEX_TO_DROP: Error = Error::new("Unknown Index name");
 
 /// Changes the definitions of this core, and propagates that.
-fn define_here(core: &mut Core, words: &[&[u8]]) -> Result<(), ::search::Error> {
+pub fn define_here(core: &mut Core, words: &[&[u8]]) -> Result<(), ::search::Error> {
     core.data.indexes_mut().define(words)?;
-    core.data.add_dirty(1);
-    // The definitions of the first core are those of the process.
-    core.propagate_unless_internal(words, core.env.index() != 0);
+    core.propagate_definition(words);
+    if core.cluster.myself().is_replica() {
+        core.alignment.note_change();
+    }
     Ok(())
 }
 
@@ -56,7 +59,7 @@ pub fn define(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if name == "ft.create" && call.client.db() != 0 && !core.data.is_replaying() {
         return Err(Error::new("Cannot create index on db != 0"));
     }
-    let cores = answering_cores(core)?;
+    let cores = defining_cores(core)?;
     if name == "ft.alter" {
         let old = agreed_definition(core, &cores, args[1]).ok_or(UNKNOWN_INDEX)?;
         if !core.data.is_replaying() {
@@ -87,7 +90,7 @@ pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         3 if args.is(2, "dd") || args[2].is_empty() => args.is(2, "dd"),
         _ => return Err(Error::text(format!("Unknown argument `{}`", shown(args[args.len() - 1])))),
     };
-    let cores = if is_replayed_here(core) { distinct([core.env.index()]) } else { answering_cores(core)? };
+    let cores = if is_replayed_here(core) { distinct([core.env.index()]) } else { defining_cores(core)? };
     core.begin_batch();
     let deleted = if deletes_documents { delete_documents(core, &cores, call) } else { Ok(()) };
     let outcome = deleted.and_then(|()| define_on(core, &cores, &args[..2]));
@@ -153,8 +156,32 @@ pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 /// The steps of reading keys that FT.INFO does on each core.
 const INFO_STEPS: usize = 128;
 
-/// FT._LIST
+/// FT._LIST DEFINITIONS: the commands that make the indexes and their aliases. It needs no slots.
+fn list_definitions(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let mut commands = crate::definitions::index_commands(core).ok_or(NEEDS_INGRESS)?;
+    let may_see = |command: &&::search::Command| {
+        Definition::parse(command).is_ok_and(|index| {
+            call.client.user().may_use_prefixes(&call.command, call.args, &index.prefixes, Need::ReadSome)
+        })
+    };
+    let visible = BTreeSet::from_iter(commands.iter().filter(may_see).map(|command| command[1].clone()));
+    commands.retain(|command| visible.contains(&command[if ::search::is_alias(command) { 2 } else { 1 }]));
+    let reply = call.client.reply_mut();
+    reply.array(commands.len());
+    for command in commands {
+        reply.array(command.len());
+        command.iter().for_each(|word| reply.bulk(word));
+    }
+    Ok(())
+}
+
+/// FT._LIST [DEFINITIONS]
 pub fn list(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    match call.args.len() {
+        1 => {}
+        2 if call.args.is(1, "definitions") => return list_definitions(core, call),
+        _ => return Err(commands::error::wrong_arity("ft._list")),
+    }
     let cores = answering_cores(core)?;
     let names = core.visit_core(cores[0], |core| {
         Parcel::new(|| Vec::from_iter(core.data.indexes().names().map(<[u8]>::to_vec)))

@@ -19,10 +19,11 @@ use runtime::log::{notice, routine};
 use store::{Databases, DbIndex, SlotTable};
 
 use crate::core::Core;
+use crate::definitions;
 use crate::keyspace::Data;
 use crate::process::env::Env;
 use crate::process::settings::rdb_family;
-use crate::scripts::RestorePolicy;
+use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy};
 use crate::storage::load_options::{
     ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
@@ -316,8 +317,9 @@ impl StagedLoad {
             ExistingKeys::Kept => RestorePolicy::Append,
             ExistingKeys::Merged => RestorePolicy::Replace,
         };
+        let scope = LibraryScope { runs: !definitions::defers_to_siblings(core), stores_at: Some(0) };
         core.scripting
-            .load_function_libraries(&self.functions, policy)
+            .change_libraries(LibraryChange::Load(&self.functions, policy), scope)
             .map_err(|why| format!("a library of functions cannot be loaded: {why}"))?;
         // Nothing can fail from here on.
         let family = rdb_family(core.env.config(), self.origin);
@@ -329,6 +331,8 @@ impl StagedLoad {
             // It fails only for an index that the core has already, which stays.
             let _ = core.data.indexes_mut().define(command);
         }
+        core.alignment.note_change();
+        definitions::review(core);
         self.move_keys(&mut core.data, true);
         // Watched keys that did not exist before have changed, too.
         core.data.break_watches(&core.env, &mut core.watch, |_| true);

@@ -110,7 +110,13 @@ impl Core {
         self.propagation.mute_journal(was_muted);
     }
 
-    /// The same, but only for the replicas of the process. A message has no database.
+    /// Propagates a change of the libraries or indexes of this core. The replicas of the process get those of the first.
+    pub fn propagate_definition(&mut self, words: &[&[u8]]) {
+        self.data.add_dirty(1);
+        self.propagate_unless_internal(words, self.env.index() != 0);
+    }
+
+    /// Propagates a command only to the replicas of the process. A message has no database.
     pub fn propagate_to_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
         if self.propagation.journal().is_on() && self.propagation.targets().replicas {
             self.begin_batch();

@@ -129,6 +129,7 @@ async fn check_data(world: &'static World) -> Vec<View> {
         let views = healed(world).await?;
         read_all_records(world).await?;
         compare_replicas(world, &views).await?;
+        compare_libraries(world, &views).await?;
         count_keys(world, &views).await.map(|()| views)
     })
     .await;
@@ -136,6 +137,18 @@ async fn check_data(world: &'static World) -> Vec<View> {
     kernel::count(HEALS);
     judge(world, |judge| judge.pipelines_are_in_order());
     views
+}
+
+/// The cores of a process run the same functions, whatever their roles and their histories.
+async fn compare_libraries(world: &'static World, views: &[View]) -> Result<(), Unmet> {
+    let mut firsts = std::collections::BTreeMap::new();
+    for View { node, .. } in views {
+        let libraries = answer(world, *node, "FUNCTION DUMP").await?;
+        if *firsts.entry(node.machine).or_insert_with(|| libraries.clone()) != libraries {
+            return Err((HEALS, format!("{node} has other functions than its siblings")));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a cluster with replicas between two operations. The next fault then counts as the first.

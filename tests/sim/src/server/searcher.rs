@@ -1,7 +1,7 @@
 //! A client that writes hashes and JSON documents, and compares its searches with a scan of its keys.
 
 use super::checks::{self, INDEX_IS_TRUE};
-use super::connection::{Connection, Node, Value};
+use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::plan::Step;
 use super::tally::{NOT_FOLLOWED, OLD_TIME};
@@ -32,7 +32,16 @@ pub async fn search(world: &'static World, step: Step, dice: &mut Dice) -> Optio
     let reads = Vec::from_iter(keys.iter().map(|key| read.replace("KEY", key)));
     let reads = Vec::from_iter(reads.iter().map(String::as_str));
     let rounds = dice.between(5, 30);
-    for _ in 0..rounds {
+    for round in 0..rounds {
+        // Only this machine gets the library, so its replicas differ from the masters beside them.
+        let version = format!(
+            "#!lua name=version\nredis.register_function('version', function() return {machine}{round} end)"
+        );
+        match round % 8 {
+            0 | 3 => _ = searcher.call(Command::from("FUNCTION LOAD REPLACE").with(version)).await?,
+            6 => _ = searcher.call("FUNCTION DELETE version").await?,
+            _ => {}
+        }
         // It fails unless this is the first time, or a flush has dropped the index.
         connection.call(format!("FT.CREATE index {create}")).await?;
         for _ in 0..dice.between(1, 6) {

@@ -159,17 +159,28 @@ pub fn admit_across_cores(
     if command.cross_core == table::CrossCore::Scan && !may_roam(core) {
         return scan::hold_owners(core, args, context.db, |core| ask(core, question));
     }
+    // The ingress of a process of replicas refuses it like any write.
+    if command.is_definition()
+        && !(context.origin == commands::Origin::Ingress && core.cluster.is_process_of_replicas())
+    {
+        return ask_all_cores(core, question, ask_for_definition);
+    }
     // A message touches no data, and scripts send many.
     let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB)
         || matches!(command.run, Run::Server(Replicaof | Slaveof | Failover));
-    if spans || command.is_on_all_keys() || command.is_search() || counts_moving_keys(&core.env, command) {
-        return ask_all_cores(core, question);
+    if spans
+        || command.is_on_all_keys()
+        || command.is_search()
+        || command.is_definition()
+        || counts_moving_keys(&core.env, command)
+    {
+        return ask_all_cores(core, question, ask);
     }
     if may_roam(core)
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (core.env.process().any_core_holds_writes() || core.shared.shutdown.is_requested())
     {
-        ask_all_cores(core, question)?;
+        ask_all_cores(core, question, ask)?;
     }
     match &keys_of(command, args)[..] {
         [] => admission::check_owner(core, demand, false),
@@ -182,14 +193,33 @@ pub(super) fn may_roam(core: &Core) -> bool {
     core.coordinator.has_all() || core.env.process().core_count() == 1
 }
 
-fn ask_all_cores(core: &mut Core, question: Question) -> Result<(), Obstacle> {
+type Answer = Parcel<Result<(), Obstacle>>;
+
+fn ask_all_cores(
+    core: &mut Core,
+    question: Question,
+    ask: fn(&mut Core, Question) -> Answer,
+) -> Result<(), Obstacle> {
     let answers = core.visit_cores(&core.all_cores(), |core| ask(core, question));
     let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
     answers.into_iter().collect()
 }
 
+/// Whether this core can take part in a change of the libraries or indexes of the process.
+fn ask_for_definition(core: &mut Core, question: Question) -> Answer {
+    let myself = core.cluster.myself();
+    let flags = match () {
+        // It stores nothing, so only a script can be in the way.
+        () if myself.is_replica() => table::LOADING | table::STALE,
+        // It has no keys for `min-replicas-to-write` to protect.
+        () if !myself.is_voter() && core.cluster.process_votes() > 0 => table::MAY_REPLICATE,
+        () => question.demand.flags,
+    };
+    ask(core, Question { demand: Demand { flags, ..question.demand }, ..question })
+}
+
 /// Whether a command may use any keys of this core.
-fn ask(core: &mut Core, question: Question) -> Parcel<Result<(), Obstacle>> {
+fn ask(core: &mut Core, question: Question) -> Answer {
     // A script or SORT can come to any key, and cannot wait then, not even to read.
     let roams = question.demand.command.is_script() || question.demand.command.reads_unnamed_keys();
     let writes = question.demand.command.flags & MAY_WRITE != 0 || roams;

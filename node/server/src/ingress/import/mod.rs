@@ -2,12 +2,9 @@
 //!
 //! The data become commands (`feed`), which run as cross-core transactions. So each key reaches the core that owns it,
 //! and from there that core's files and replicas.
-//!
-//! A new core takes over the functions of its siblings (`functions`).
 
 mod feed;
 mod files;
-mod functions;
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -16,7 +13,7 @@ use base::{Slot, key_slot};
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, ExpiredKeys, Origin};
 pub use files::import_files;
-pub use functions::{awaits_functions, share_functions};
+
 use rdb::load::Loader;
 use resp::Reply;
 use runtime::executor;

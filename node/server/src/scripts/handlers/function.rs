@@ -5,10 +5,13 @@ use commands::{Args, CommandResult, Error};
 use rdb::functions;
 use rdb::functions::FunctionsError;
 use resp::Reply;
-use scripting::Library;
+use scripting::{Engine, Library};
 
+use crate::client::call::Call;
 use crate::core::Core;
-use crate::scripts::{RestorePolicy, ScriptKind};
+use crate::definitions;
+use crate::mesh::sized_message::Parcel;
+use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy, ScriptKind};
 
 const NO_LIBRARY: Error = Error::new("ERR Library not found");
 
@@ -26,7 +29,8 @@ const RESTORE_POLICY: Error =
     Error::new("ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.");
 
 /// FUNCTION LOAD [REPLACE] code: replies the library's name.
-pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn load(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
     let last = args.len() - 1;
     let mut replace = false;
     for i in 2..last {
@@ -38,34 +42,35 @@ pub fn load(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResul
         }
         replace = true;
     }
-    let name = core.scripting.load_function_library(args[last], replace);
-    let name = name.map_err(|text| Error::text(format!("ERR {text}")))?;
-    changed(core, args);
-    reply.bulk(name.as_bytes());
+    let name = Engine::library_name(args[last]).map_err(refusal)?;
+    let exists = !replace && core.scripting.engine.library(name.as_bytes()).is_some();
+    let objection = exists.then(|| refusal(format!("Library '{name}' already exists")));
+    let policy = if replace { RestorePolicy::Replace } else { RestorePolicy::Append };
+    change(core, call, LibraryChange::Load(&[args[last].to_vec()], policy), args, objection)?;
+    call.client.reply_mut().bulk(name.as_bytes());
     Ok(())
 }
 
 /// FUNCTION DELETE library
-pub fn delete(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
-    if !core.scripting.engine.delete_library(args[2]) {
-        return Err(NO_LIBRARY);
-    }
-    changed(core, args);
-    reply.ok();
+pub fn delete(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
+    let objection = core.scripting.engine.library(args[2]).is_none().then_some(NO_LIBRARY);
+    change(core, call, LibraryChange::Delete(args[2]), args, objection)?;
+    call.client.reply_mut().ok();
     Ok(())
 }
 
 /// FUNCTION FLUSH [ASYNC | SYNC]
-pub fn flush(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn flush(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
     match args.len() {
         2 => {}
         3 if args.is(2, "async") || args.is(2, "sync") => {}
         3 => return Err(FLUSH_OPTIONS),
         _ => return Err(FLUSH_ARGUMENTS),
     }
-    core.scripting.engine.flush_functions();
-    changed(core, args);
-    reply.ok();
+    change(core, call, LibraryChange::Load(&[], RestorePolicy::Flush), args, None)?;
+    call.client.reply_mut().ok();
     Ok(())
 }
 
@@ -77,7 +82,8 @@ pub fn dump(core: &Core, reply: &mut Reply) -> CommandResult {
 }
 
 /// FUNCTION RESTORE payload [FLUSH | APPEND | REPLACE]
-pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn restore(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let args = call.args;
     let policy = match args.len() {
         3 => RestorePolicy::Append,
         4 if args.is(3, "append") => RestorePolicy::Append,
@@ -95,20 +101,96 @@ pub fn restore(core: &mut Core, args: &Args<'_>, reply: &mut Reply) -> CommandRe
                 FunctionsError::Code => "ERR failed loading the given functions payload",
             })
         })?;
-    let loaded = core.scripting.load_function_libraries(&codes, policy);
-    loaded.map_err(|text| Error::text(format!("ERR {text}")))?;
     // A replica may refuse the version of the client's payload.
     let payload = functions::dump(codes.iter().map(Vec::as_slice), false);
-    changed(core, &Args::new(&[&args[..2], &[&payload[..]], &args[3..]].concat()));
-    reply.ok();
+    let words = [&args[..2], &[&payload[..]], &args[3..]].concat();
+    change(core, call, LibraryChange::Load(&codes, policy), &words, None)?;
+    call.client.reply_mut().ok();
     Ok(())
 }
 
-/// Propagates the command `args`, which changed the libraries, to the replicas and the append-only file.
-fn changed(core: &mut Core, args: &Args<'_>) {
-    core.data.add_dirty(1);
-    // The libraries of the first core are those of the process.
-    core.propagate_unless_internal(args, core.env.index() != 0);
+fn refusal(text: String) -> Error {
+    Error::text(format!("ERR {text}"))
+}
+
+/// Changes the libraries of the process, and propagates `words`. The `objection` is the error for a client.
+fn change(
+    core: &mut Core,
+    call: &Call<'_>,
+    change: LibraryChange<'_>,
+    words: &[&[u8]],
+    objection: Option<Error>,
+) -> CommandResult {
+    let is_replayed = core.data.is_replaying();
+    if is_replayed && !core.coordinator.is_open() {
+        return replay(core, change.forced(), words).map_err(refusal);
+    }
+    let is_own_port = !is_replayed && !call.client.is_ingress();
+    if is_own_port && core.scripting.take_repetition(change) {
+        return Ok(());
+    }
+    objection.map_or(Ok(()), Err)?;
+    let mut names = change.names();
+    if let LibraryChange::Load(_, RestorePolicy::Flush) = change {
+        names.extend(core.scripting.engine.libraries().map(|library| library.name.clone()));
+    }
+    let now_ms = core.env.now_ms();
+    let apply = |core: &mut Core, change, is_addressed: bool| {
+        let stores = is_addressed || core.cluster.myself().is_master();
+        change_here(core, change, LibraryScope { runs: true, stores_at: stores.then_some(now_ms) }, words)
+    };
+    apply(core, change, is_own_port).map_err(refusal)?;
+    if core.env.process().core_count() == 1 || is_own_port && definitions::is_alone(core) {
+        return Ok(());
+    }
+
+    let follow = |core: &mut Core| {
+        if is_own_port && definitions::is_alone(core) {
+            return Parcel::new(|| Ok(()));
+        } else if is_own_port {
+            core.scripting.expect_repetition(change.names());
+        }
+        let outcome = apply(core, change.forced(), false);
+        Parcel::new(|| outcome.clone())
+    };
+    // A transaction on the port of a core does not hold the others.
+    let holds_all = core.coordinator.has_all();
+    let outcomes = if holds_all { core.on_cores(&core.sibling_cores(), follow) } else { Default::default() };
+    let outcome: Result<(), String> =
+        Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect();
+    if !holds_all || outcome.is_err() {
+        core.scripting.libraries.unshared.extend(names);
+        core.alignment.note_change();
+    }
+    definitions::review(core);
+    outcome.map_err(refusal)
+}
+
+/// Applies a change that comes from the master or the file of this core alone.
+fn replay(core: &mut Core, change: LibraryChange<'_>, words: &[&[u8]]) -> Result<(), String> {
+    let stores_at = Some(if core.loading.is_loading() { 0 } else { core.env.now_ms() });
+    let scope = LibraryScope { runs: !definitions::defers_to_siblings(core), stores_at };
+    // The name of a function may be taken by a library of another master.
+    change_here(core, change, scope, words).or_else(|why| match core.cluster.myself().is_replica() {
+        true => change_here(core, change, LibraryScope { runs: false, ..scope }, words),
+        false => Err(why),
+    })?;
+    core.alignment.note_change();
+    definitions::review(core);
+    Ok(())
+}
+
+fn change_here(
+    core: &mut Core,
+    change: LibraryChange<'_>,
+    scope: LibraryScope,
+    words: &[&[u8]],
+) -> Result<(), String> {
+    core.scripting.change_libraries(change, scope)?;
+    if scope.stores_at.is_some() {
+        core.propagate_definition(words);
+    }
+    Ok(())
 }
 
 /// FUNCTION LIST [LIBRARYNAME pattern] [WITHCODE]

@@ -1,7 +1,7 @@
 //! EVAL, FCALL, SCRIPT and FUNCTION.
 //!
-//! On the ingress port, commands that load or delete scripts and functions run on every core, so that a script can run
-//! on whichever core has its keys.
+//! On the ingress port, commands that load or delete scripts run on every core, so that a script can run on whichever core
+//! has its keys. Those for functions do so on any port.
 
 pub mod function;
 pub mod script;
@@ -42,13 +42,13 @@ pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (args, reply) = (call.args, call.client.reply_mut());
     match call.kind {
-        ServerCommand::FunctionDelete => function::delete(core, args, reply),
+        ServerCommand::FunctionDelete => function::delete(core, call),
         ServerCommand::FunctionDump => function::dump(core, reply),
-        ServerCommand::FunctionFlush => function::flush(core, args, reply),
+        ServerCommand::FunctionFlush => function::flush(core, call),
         ServerCommand::FunctionKill => script::kill(&mut core.scripting, true, reply),
         ServerCommand::FunctionList => function::list(core, args, reply),
-        ServerCommand::FunctionLoad => function::load(core, args, reply),
-        ServerCommand::FunctionRestore => function::restore(core, args, reply),
+        ServerCommand::FunctionLoad => function::load(core, call),
+        ServerCommand::FunctionRestore => function::restore(core, call),
         ServerCommand::ScriptDebug => script::debug(args, reply),
         ServerCommand::ScriptExists => script::exists(&mut core.scripting, args, reply),
         ServerCommand::ScriptFlush => script::flush(&mut core.scripting, args, reply),
