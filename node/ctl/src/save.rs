@@ -5,10 +5,15 @@ use crate::survey::{Layout, Node, Session, Survey};
 
 /// Has each process with masters write a snapshot, or waits for its AOF. Warns of those that keep nothing on disk.
 pub fn masters(session: &mut Session) -> Result<()> {
+    masters_where(session, |_| true)
+}
+
+/// The same for some of them.
+pub fn masters_where(session: &mut Session, is_meant: fn(&Node) -> bool) -> Result<()> {
     let survey = session.survey()?;
     let mut saving = Vec::new();
     for process in survey.processes() {
-        let mut nodes = process.nodes.iter().map(|node| &survey.nodes[*node]);
+        let mut nodes = process.nodes.iter().map(|node| &survey.nodes[*node]).filter(|node| is_meant(node));
         let Some(node) = nodes.find(|node| has_keys(&survey, node) && node.info.number("aof_enabled") == 0)
         else {
             continue;

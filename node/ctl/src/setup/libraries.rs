@@ -14,7 +14,7 @@ use super::{Machines, Setup, Words, bytes, send, text, words};
 use crate::cli::Consent;
 use crate::console::unchanged;
 use crate::snapshot::failed;
-use crate::survey::{Address, Session};
+use crate::survey::{Address, Node, Session};
 use crate::{Result, save};
 
 #[derive(Subcommand)]
@@ -132,7 +132,7 @@ pub(super) fn run(session: &mut Session, machines: &Machines, command: &Command)
     }
     put_everywhere(session, machines, &name, code)?;
     let lags = |session: &Session, setup: &Setup| {
-        !read(session, &setup.address).is_ok_and(|it| it.get(&name) == code)
+        !setup.cores().all(|core| read(session, &core).is_ok_and(|it| it.get(&name) == code))
     };
     let again = |why| format!("{why}\nThe change is incomplete. Run the same command again.");
     // The replicas of a machine that was not reached would be waited for in vain.
@@ -140,8 +140,8 @@ pub(super) fn run(session: &mut Session, machines: &Machines, command: &Command)
         let lagging = |session: &Session| machines.reached.iter().find(|setup| lags(session, setup));
         let state = |setup: &Setup| format!("{} has not got the change from its master", setup.address);
         session.wait(|session, _| Ok(lagging(session).map(state))).map_err(again)?;
-        save::masters(session).map_err(again)?;
     }
+    save::masters_where(session, Node::answers).map_err(again)?;
     edit::say_done(machines);
     Ok(())
 }

@@ -7,7 +7,7 @@ use super::compare::Entries;
 use super::edit::{self, Edit, Options};
 use super::{Machines, Setup, Subject, users, words};
 use crate::console::unchanged;
-use crate::survey::{Address, Info, Session};
+use crate::survey::{Address, Info, Node, Session};
 use crate::{Result, save};
 
 #[derive(Subcommand)]
@@ -127,8 +127,8 @@ pub(super) fn run(session: &mut Session, machines: &Machines, command: &Command)
             if edit::apply(session, machines, *options, |setup| plan(session, machines, setup, &pairs))? {
                 // A new AOF protects nothing until it is complete. After a new password, the tool cannot ask.
                 let sets = |wanted| pairs.iter().any(|(name, _)| *name == wanted);
-                if sets("appendonly") && !sets("requirepass") && machines.missed.is_empty() {
-                    save::masters(session)?;
+                if sets("appendonly") && !sets("requirepass") {
+                    save::masters_where(session, Node::answers)?;
                 }
                 edit::say_done(machines);
             }
