@@ -94,6 +94,7 @@ fn the_old_server_stays_until_the_new_one_is_verified() {
     let mut tool = command(old.port, &replace[..3])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
+        .stderr(Stdio::null())
         .spawn()
         .expect("it was built");
     let mut output = BufReader::new(tool.stdout.take().expect("piped"));

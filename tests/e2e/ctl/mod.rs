@@ -6,6 +6,7 @@ mod checks;
 mod definitions;
 mod files;
 mod setup;
+mod group;
 mod shortfalls;
 mod zones;
 

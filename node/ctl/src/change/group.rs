@@ -39,9 +39,10 @@ pub fn plan(session: &Session, roster: &Roster, replicas: Option<u8>) -> Result<
     if all.layout != Layout::Replicated {
         steps.push(format!("{} becomes the master of a replicated group", master.name()));
     }
-    for node in staying.iter().filter(|node| {
+    let is_joining = |node: &Node| {
         joining.contains(&node.line.id) || node.member.number("voter") == 0 && !node.has_slots()
-    }) {
+    };
+    for node in staying.iter().filter(|node| is_joining(node)) {
         steps.push(format!(
             "{} joins as a {}",
             node.name(),
@@ -77,7 +78,7 @@ pub fn plan(session: &Session, roster: &Roster, replicas: Option<u8>) -> Result<
     Ok(Some(Intent { stages: vec![shares], ..roster.intent() }))
 }
 
-pub fn carry_out(session: &mut Session, roster: &Roster, check: &Check) -> Result<()> {
+pub fn carry_out(session: &mut Session, roster: &Roster, removed: &[String], check: &Check) -> Result<()> {
     let Roster { all, joining, leaving, .. } = roster;
     if all.layout != Layout::Replicated {
         session.call(&all.master()?.line.address, &["GROUP", "CREATE"])?;
@@ -107,17 +108,26 @@ pub fn carry_out(session: &mut Session, roster: &Roster, check: &Check) -> Resul
     crate::save::masters(session)?;
     check.verify(session)?;
     hand_over(session, leaving)?;
-    for node in &running {
-        dismiss(session, node)?;
+    running.iter().try_for_each(|node| dismiss(session, node))?;
+    let survey = settle(session, &[])?;
+    for node in roster.former_members(session, &survey, removed) {
         // It ends without a reply.
-        let _ = session.call(&node.line.address, &["SHUTDOWN"]);
-    }
-    if !running.is_empty() {
+        let reply = session
+            .connect(&node.line.address, session.patience)
+            .and_then(|mut it| it.try_call(&["SHUTDOWN"]));
+        if let Ok(refusal) = reply {
+            return Err(format!(
+                "{} has left the group, but refuses SHUTDOWN: {}",
+                node.name(),
+                refusal.text()
+            ));
+        }
         say!(
-            "The removed servers keep their files. Disable them, and take them out of cluster-seeds and your clients' settings."
+            "{} is shut down, and keeps its files. Disable it, and take it out of cluster-seeds and your clients' settings.",
+            node.name()
         );
     }
-    settle(session, &[]).map(drop)
+    Ok(())
 }
 
 fn tell_master(session: &Session, survey: &Survey, words: &[&str]) -> Result<()> {

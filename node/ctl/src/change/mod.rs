@@ -55,9 +55,11 @@ impl Change<'_> {
         }
         let mut carry_out = || {
             mark::CHANGE.put(session, &roster.all, true);
-            roster.prepare(session, self)?;
+            if has_steps || consent.yes {
+                roster.prepare(session, self)?;
+            }
             match roster.is_for_group {
-                true => group::carry_out(session, &roster, &check),
+                true => group::carry_out(session, &roster, self.removed, &check),
                 false if has_steps => sharded::carry_out(session, &roster, replicas, &check),
                 // An earlier run may have been interrupted only here.
                 false => crate::save::masters(session).and_then(|()| check.verify(session)),

@@ -30,7 +30,8 @@ pub fn was_named(session: &Session, survey: &Survey, machine: &str) -> bool {
 
 impl Roster {
     pub fn find(session: &mut Session, mut survey: Survey, change: &Change) -> Result<Roster> {
-        let may_recover = survey.layout != Layout::Single && !survey.nodes.iter().any(Node::refuses_login);
+        let may_recover = (survey.layout == Layout::Replicated || survey.master().is_ok())
+            && !survey.nodes.iter().any(Node::refuses_login);
         if survey.check_coverage().is_err() && may_recover {
             // A failover or the last step of a migration may be under way.
             survey = session.wait(|_, survey| Ok(survey.check_coverage().err()))?;
@@ -74,6 +75,25 @@ impl Roster {
     pub fn intent(&self) -> Intent {
         let (newcomers, leaving) = (self.newcomers.clone(), self.leaving.clone());
         Intent { newcomers, leaving, is_for_group: self.is_for_group, ..Intent::default() }
+    }
+
+    /// The named machines that still run as members of this group, although it has removed them.
+    pub fn former_members(&self, session: &Session, survey: &Survey, machines: &[String]) -> Vec<Node> {
+        let named = machines.iter().flat_map(|machine| session.process_at(machine, usual_port(&self.all)));
+        let is_former = |node: &Node| {
+            let is_same_group = |master: &Node| master.info.text("group_id") == node.info.text("group_id");
+            survey.master().is_ok_and(is_same_group) && survey.index_of(&node.line.id).is_none()
+        };
+        let mut nodes = Vec::from_iter(
+            self.all.first_cores().into_iter().filter(|it| self.leaving.contains(&it.line.id)).cloned(),
+        );
+        // An earlier run may have been interrupted after their removal.
+        nodes.extend(
+            named
+                .flat_map(|cores| cores.into_iter().next())
+                .filter(|it| is_former(it) && !self.leaving.contains(&it.line.id)),
+        );
+        nodes
     }
 
     /// Notes the machines that leave, and gives the newcomers the users, functions and indexes.

@@ -114,8 +114,12 @@ impl Check {
     /// The change would break something.
     pub fn pass(session: &Session, survey: &Survey, intent: Intent, force: bool) -> Result<Check> {
         let (links, resumes) = (session.links(survey), mark::CHANGE.is_set(session, survey));
-        let is_linked = survey.layout == Layout::Single && links.as_ref().is_ok_and(Links::exist);
-        report("layout", if is_linked { Layout::Sentinel } else { survey.layout }.name());
+        let layout = match survey.layout {
+            Layout::Single if survey.owners().any(Node::is_in_group) => Layout::Replicated,
+            Layout::Single if links.as_ref().is_ok_and(Links::exist) => Layout::Sentinel,
+            layout => layout,
+        };
+        report("layout", layout.name());
         let (usage, overridden) = Default::default();
         let mut check = Check { intent, before: present(survey), usage, links, resumes, overridden };
         let processes = check.read(session, survey, check.intent.stages.last().unwrap_or(&check.before));

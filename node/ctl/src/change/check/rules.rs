@@ -102,7 +102,9 @@ impl Situation<'_> {
 
 /// The stream of an ingress exists only while its process has all slots.
 fn stranded_replicas(it: &Situation) -> Vec<Finding> {
-    let is_replaced = |old: &&Process| !old.after.serves_all() || it.processes.iter().any(|new| new.is_new);
+    let fails_over = it.check.intent.is_restart && it.check.intent.is_for_group;
+    let is_replaced =
+        |old: &&Process| fails_over || !old.after.serves_all() || it.processes.iter().any(|new| new.is_new);
     let Some(old) = it.processes.iter().find(|old| old.before.serves_all()).filter(is_replaced) else {
         return vec![];
     };
@@ -247,7 +249,8 @@ const SAFEGUARDS: [(&str, IsWeaker); 8] = [
 
 fn settings(it: &Situation) -> Vec<Finding> {
     let mut findings = BTreeMap::new();
-    for (old, new) in it.transfers() {
+    // A restart leaves all copies where they are, and may be meant to change a setting.
+    for (old, new) in it.transfers().into_iter().filter(|_| !it.check.intent.is_restart) {
         for (name, is_weaker) in SAFEGUARDS {
             let [was, is] = [old, new].map(|process| process.setup.setting(name));
             let what =
