@@ -149,28 +149,35 @@ fn dismiss(session: &mut Session, node: &Node) -> Result<()> {
 }
 
 /// What keeps a member that is not `leaving` from voting or taking over.
-pub fn unrest(survey: &Survey, leaving: &[String]) -> Option<String> {
-    let firsts = survey.all_first_cores().into_iter();
-    let state = |node: &Node| match &node.silence {
-        Some(why) => Some(format!("{} does not answer ({why})", node.name())),
-        None if node.info.text("group_state") != "ok" => {
-            Some(format!("{} does not serve yet. {}", node.name(), node.info.text("group_problem")))
-        }
-        None => (node.member.number("voter") == 0
-            || node.line.master.is_some() && node.member.number("ready") == 0)
-            .then(|| {
-                format!(
-                    "{} is not in sync yet, and has {} MiB (if that lasts, see its log)",
-                    node.name(),
-                    node.info.number("used_memory") >> 20
-                )
-            }),
+pub fn unrest(session: &Session, survey: &Survey, leaving: &[String]) -> Option<String> {
+    let is_in_sync = |node: &Node| {
+        let never_leads = || {
+            session.setting(&node.line.address, "cluster-replica-no-failover").is_some_and(|it| it == "yes")
+        };
+        node.line.master.is_none()
+            || node.member.number("ready") == 1
+            || node.info.with_prefix("health_replica_").next().is_none() && never_leads()
     };
+    let state = |node: &Node| {
+        let (name, info) = (node.name(), &node.info);
+        if let Some(why) = &node.silence {
+            return Some(format!("{name} does not answer ({why})"));
+        } else if info.text("group_state") != "ok" {
+            return Some(format!("{name} does not serve yet. {}", info.text("group_problem")));
+        }
+        let size = info.number("used_memory") >> 20;
+        (node.member.number("voter") == 0 || !is_in_sync(node)).then(|| {
+            format!(
+                "{name} is not in sync yet, with {size} MiB on its first core (if that lasts, see its log)"
+            )
+        })
+    };
+    let firsts = survey.all_first_cores().into_iter();
     firsts.filter(|node| !leaving.contains(&node.line.id)).find_map(state).or(survey.check_coverage().err())
 }
 
 pub fn settle(session: &mut Session, leaving: &[String]) -> Result<Survey> {
-    session.wait(|_, survey| Ok(unrest(survey, leaving)))
+    session.wait(|session, survey| Ok(unrest(session, survey, leaving)))
 }
 
 /// Has a replica take over, if the master is among the nodes with these `ids`.
@@ -178,7 +185,7 @@ pub fn hand_over(session: &mut Session, ids: &[String]) -> Result<()> {
     let mut tried: Option<Instant> = None;
     let survey = session.wait(|session, survey| {
         if survey.master().is_ok_and(|master| !ids.contains(&master.line.id)) {
-            return Ok(unrest(survey, ids));
+            return Ok(unrest(session, survey, ids));
         }
         let is_ready = |it: &&Node| {
             it.line.master.is_some() && it.member.number("ready") == 1 && !ids.contains(&it.line.id)

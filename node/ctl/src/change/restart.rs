@@ -133,7 +133,9 @@ fn restart_one(session: &mut Session, cast: &Cast, process: &Group, options: &Re
     }
     cast.run(session, &Vec::from_iter(replicas.into_iter().map(Step::Promote)))?;
     let node = &before.nodes[process.nodes[0]];
-    restart_process(session, node, options, |survey| cast.silence(survey).or_else(|| cast.unrest(survey)))?;
+    restart_process(session, node, options, |_, survey| {
+        cast.silence(survey).or_else(|| cast.unrest(survey))
+    })?;
     let masters =
         process.nodes.iter().filter(|node| !members[**node].slots.is_empty() && !unprotected.contains(node));
     cast.run(session, &Vec::from_iter(masters.copied().map(Step::Promote))).map(drop)
@@ -146,7 +148,7 @@ fn restart_member(session: &mut Session, id: &str, options: &Restart) -> Result<
         let cores = survey.nodes.iter().filter(|core| core.is_beside(node));
         group::hand_over(session, &Vec::from_iter(cores.map(|core| core.line.id.clone())))?;
     }
-    restart_process(session, node, options, |survey| group::unrest(survey, &[]))
+    restart_process(session, node, options, |session, survey| group::unrest(session, survey, &[]))
 }
 
 /// Restarts the process of `node`, and waits until there is no `unrest`.
@@ -154,15 +156,15 @@ fn restart_process(
     session: &mut Session,
     node: &Node,
     options: &Restart,
-    unrest: impl Fn(&Survey) -> Option<String>,
+    unrest: impl Fn(&Session, &Survey) -> Option<String>,
 ) -> Result<()> {
     let address = &node.line.address;
     let before = Setup::read(session, address);
     let host = Some(&node.line.hostname).filter(|name| !name.is_empty());
     run_command(&options.command, host.unwrap_or(&address.host), address)?;
-    let survey = session.wait(|_, survey| {
+    let survey = session.wait(|session, survey| {
         let is_old = survey.nodes.iter().any(|it| it.is_beside(node));
-        Ok(is_old.then(|| format!("{address} has not restarted")).or_else(|| unrest(survey)))
+        Ok(is_old.then(|| format!("{address} has not restarted")).or_else(|| unrest(session, survey)))
     })?;
     let node = survey.node(&node.line.id).unwrap_or(node);
     match before.and_then(|before| check_kept(session, node, &before)) {

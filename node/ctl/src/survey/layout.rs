@@ -89,7 +89,10 @@ impl Session {
             in_parallel(&source.info.records("group_member"), |member| {
                 let address = match member.text("id") == source.info.text("group_myid") {
                     true => source.line.address.clone(),
-                    false => address_in(member, "ip", "core_port"),
+                    false => Address {
+                        host: member.text("ip").to_owned(),
+                        port: self.port_shift.wrapping_add(member.number("core_port") as u16),
+                    },
                 };
                 let mut cores = match self.cores_at(&address) {
                     Ok(cores) if cores[0].info.text("group_myid") == member.text("id") => cores,

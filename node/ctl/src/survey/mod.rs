@@ -37,6 +37,8 @@ pub struct Session {
     /// The names in the certificates of nodes, by their addresses.
     names: Mutex<BTreeMap<String, String>>,
     idle: Mutex<BTreeMap<Address, Admin>>,
+    /// A server with both `port` and `tls-port` names only one of them for its cores. This is how far the one in use is from it.
+    port_shift: u16,
     /// How long to wait without progress.
     pub patience: Duration,
     /// A survey covers only the cores of one member of a group.
@@ -75,10 +77,18 @@ impl Session {
             entries,
             names,
             idle,
+            port_shift: 0,
             ignores_group: false,
             patience: Duration::from_secs(server.timeout.into()),
         };
-        session.entries = vec![session.core_at(host, port)?.0];
+        let (entry, info) = session.core_at(host, port)?;
+        if session.setting(&entry, if server.tls { "tls-port" } else { "port" })
+            == Some(entry.port.to_string())
+        {
+            session.port_shift =
+                entry.port.wrapping_sub(info.text("ringmaster_port").parse().unwrap_or(entry.port));
+        }
+        session.entries = vec![entry];
         Ok(session)
     }
 
@@ -93,7 +103,7 @@ impl Session {
             ("standalone", 0) => {
                 return Err(format!("{address} is not a cluster node. Give the port of a core."));
             }
-            ("standalone", port) => address.port = port as u16,
+            ("standalone", port) => address.port = self.port_shift.wrapping_add(port as u16),
             _ => {}
         }
         Ok((address, info))
