@@ -5,8 +5,8 @@ mod changes;
 mod checks;
 mod definitions;
 mod files;
-mod setup;
 mod group;
+mod setup;
 mod shortfalls;
 mod zones;
 

@@ -83,7 +83,7 @@ impl Finder<'_> {
             let Some(severity) = STATES.iter().position(|state| *state == severity) else { continue };
             let nodes = Some(culprits(survey, check)).filter(|nodes| !nodes.is_empty()).unwrap_or(reporters);
             let concerns = |node: &Node| nodes.contains(&node.line.id[..]);
-            if serves && ["cluster_down", "slots_unassigned"].contains(&check) {
+            if serves && ["cluster_down", "slots_unassigned", "group_down"].contains(&check) {
                 self.add(WARNING, "not_joined", "A node is not in contact with all masters yet", concerns);
             } else {
                 self.add(severity, check, text, concerns);
@@ -101,8 +101,18 @@ impl Finder<'_> {
             let text = "The master has lost its replicas, so it cannot fail over";
             self.add(WARNING, "no_replica", text, |node| node.answers() && node.has_slots());
         }
-        if survey.layout == Layout::Replicated && survey.master().is_err() {
-            self.add(CRITICAL, "no_master", "The group has no master", Node::answers);
+        if survey.layout == Layout::Replicated {
+            if !survey.owners().any(|node| node.info.text("group_state") == "ok" || node.refuses_login()) {
+                self.add(CRITICAL, "no_master", "The group has no master with a majority", Node::answers);
+            }
+            if let Some(entry) = &survey.outsider {
+                self.add(
+                    WARNING,
+                    "not_a_member",
+                    &format!("{entry} is not a member of this group"),
+                    Node::has_slots,
+                );
+            }
         }
         if survey.layout == Layout::Sharded
             && survey.first_cores().iter().any(|node| !node.announces_loopback)

@@ -119,7 +119,12 @@ impl Session {
             members = ask_members(master);
         }
         let master = master_in(&members);
-        as_one(members, master, Layout::Replicated)
+        let is_listed =
+            members.iter().any(|cores| cores[0].member.text("id") == entry.info.text("group_myid"));
+        Survey {
+            outsider: (!is_listed).then(|| entry.line.address.clone()),
+            ..as_one(members, master, Layout::Replicated)
+        }
     }
 
     /// The ingress of the process with this `core` and `info`, for the protocol of this session.

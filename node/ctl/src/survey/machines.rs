@@ -13,6 +13,8 @@ use crate::Result;
 pub struct Survey {
     pub nodes: Vec<Node>,
     pub layout: Layout,
+    /// The server through which a group was found, if its master does not list it.
+    pub outsider: Option<Address>,
 }
 
 /// The nodes of a process or a machine.
@@ -32,7 +34,7 @@ impl Survey {
             served.iter().for_each(|slot| _ = silent.line.slots.remove(*slot));
         }
         let is_single = nodes.iter().all(|node| node.is_beside(&nodes[0]));
-        Survey { nodes, layout: if is_single { Layout::Single } else { Layout::Sharded } }
+        Survey { nodes, outsider: None, layout: if is_single { Layout::Single } else { Layout::Sharded } }
     }
 
     /// The first core of each process.
