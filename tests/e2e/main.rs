@@ -42,6 +42,7 @@ mod one_server;
 mod package;
 mod pubsub;
 mod rdb;
+mod relay;
 mod replication;
 mod reshard;
 mod resize;

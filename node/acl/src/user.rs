@@ -139,8 +139,12 @@ impl User {
 
     /// Whether the user may log in with this password.
     pub fn accepts(&self, password: &[u8]) -> bool {
-        let given = Password::of(password);
-        self.enabled && (self.no_password || self.passwords.iter().any(|known| known.matches(&given)))
+        self.accepts_hash(&Password::of(password))
+    }
+
+    /// The same for the hash of a password.
+    pub fn accepts_hash(&self, given: &Password) -> bool {
+        self.enabled && (self.no_password || self.passwords.iter().any(|known| known.matches(given)))
     }
 
     /// The selector with the user's own rules.

@@ -267,6 +267,18 @@ marks! {
     StartFindsStreamOffset,
     /// It cannot, because an AOF is ahead of the others or behind them.
     AofsEndAtDifferentOffsets,
+    /// A member of a group pipes a client to the master.
+    ClientIsRelayed,
+    /// A request waits until the group has a master.
+    RequestAwaitsMaster,
+    /// Requests that have not run go back to the member that has relayed them.
+    MasterReturnsRequests,
+    /// A client outlasts its link to the master.
+    RelayedClientComesBack,
+    /// It is closed with its link.
+    RelayedClientIsClosed,
+    /// The element of a blocking pop goes back, because the member that relays the client does not answer.
+    PopOfLostGuestIsUndone,
     /// A start loads the AOFs from before a full synchronization, because the new ones were not complete.
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.

@@ -38,6 +38,8 @@ pub struct ReplicaInfo {
     pub capability: String,
     /// This node was the master, and asks its replica to take over (FAILOVER).
     pub fails_over: bool,
+    /// Both are members of a group, so the master must not relay the connection.
+    pub is_member: bool,
 }
 
 /// The result of the handshake.
@@ -67,6 +69,7 @@ impl fmt::Display for Failure {
 /// A request whose reply is pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PendingRequest {
+    RelayOff,
     Ping,
     Auth,
     /// A REPLCONF, which the master may reject; with the option's name for the log.
@@ -98,6 +101,9 @@ impl Handshake {
             notes: Vec::new(),
             place: None,
         };
+        if handshake.greeting.is_member {
+            handshake.send_request(PendingRequest::RelayOff, &[b"RELAY", b"OFF"]);
+        }
         handshake.send_request(PendingRequest::Ping, &[b"PING"]);
         handshake
     }
@@ -170,7 +176,7 @@ impl Handshake {
             Some(PendingRequest::Conf(option)) if refused => {
                 self.note(format!("(Non critical) Primary does not understand REPLCONF {option}: {text}"));
             }
-            Some(PendingRequest::Auth | PendingRequest::Conf(_)) => {}
+            Some(PendingRequest::RelayOff | PendingRequest::Auth | PendingRequest::Conf(_)) => {}
             Some(PendingRequest::Psync) => return self.handle_psync_reply(line, &text),
             Some(PendingRequest::SnapshotHeader) if refused => {
                 let reason = text.trim_start_matches('-');

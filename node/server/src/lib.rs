@@ -25,6 +25,7 @@ mod prefetch;
 mod process;
 mod propagation;
 mod pubsub;
+mod relay;
 mod replication;
 mod route;
 mod scheduler;

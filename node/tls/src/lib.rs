@@ -23,6 +23,8 @@ use std::sync::Arc;
 use config::{Config, Tls, TlsAuthClients};
 use runtime::{clock, warning};
 use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ClientConfig, ServerConfig, SupportedProtocolVersion};
 
@@ -39,6 +41,8 @@ const TICKETS: usize = 2;
 pub struct Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
     clients: Option<Arc<ServerConfig>>,
+    /// What checks their certificates.
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     /// For bus links that other nodes open; set if `tls-cluster` is on.
     links: Option<Arc<ServerConfig>>,
     /// For bus links that this node opens; set if `tls-cluster` is on.
@@ -63,6 +67,21 @@ impl Settings {
     /// For connections from clients and replicas; set if a port uses TLS.
     pub fn for_clients(&self) -> Option<Arc<ServerConfig>> {
         self.clients.clone()
+    }
+
+    /// Checks the certificates that a client has presented to another server, as a handshake here would.
+    ///
+    /// # Errors
+    /// Why they are refused.
+    pub fn check_client(&self, chain: &[&[u8]]) -> Result<(), rustls::Error> {
+        let Some(verifier) = self.client_verifier.as_ref().filter(|it| it.offer_client_auth()) else {
+            return Ok(());
+        };
+        match &Vec::from_iter(chain.iter().copied().map(CertificateDer::from))[..] {
+            [own, issuers @ ..] => verifier.verify_client_cert(own, issuers, UnixTime::now()).map(drop),
+            [] if verifier.client_auth_mandatory() => Err(rustls::Error::NoCertificatesPresented),
+            [] => Ok(()),
+        }
     }
 
     /// For bus links that other nodes open; set if `tls-cluster` is on.
@@ -159,9 +178,11 @@ pub fn settings(config: &Config) -> Result<Settings, String> {
     }
     if has_port || tls.cluster {
         let mut identity = Identity::of_server(tls, &authorities)?;
-        let incoming = |auth| server_config(tls, auth, &identity, &authorities);
-        settings.clients = has_port.then(|| incoming(tls.auth_clients)).transpose()?;
-        settings.links = tls.cluster.then(|| incoming(TlsAuthClients::Yes)).transpose()?;
+        let verifier = |auth| client_verifier(tls, auth, &authorities);
+        let incoming = |verifier| server_config(tls, verifier, &identity);
+        settings.client_verifier = has_port.then(|| verifier(tls.auth_clients)).transpose()?;
+        settings.clients = settings.client_verifier.clone().map(incoming).transpose()?;
+        settings.links = tls.cluster.then(|| incoming(verifier(TlsAuthClients::Yes)?)).transpose()?;
         settings.server_certificate = Some(identity.chain.remove(0));
         issuers.extend(identity.chain);
     }
@@ -187,27 +208,30 @@ fn client_config(
     Ok(Arc::new(builder.with_client_cert_resolver(identity.resolver.clone())))
 }
 
+fn client_verifier(
+    tls: &Tls,
+    auth: TlsAuthClients,
+    authorities: &Authorities,
+) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    if auth == TlsAuthClients::No {
+        return Ok(WebPkiClientVerifier::no_client_auth());
+    }
+    let verifier =
+        WebPkiClientVerifier::builder_with_provider(Arc::new(authorities.roots()?), Arc::new(provider(tls)?));
+    let verifier = if auth == TlsAuthClients::Optional { verifier.allow_unauthenticated() } else { verifier };
+    verifier.build().map_err(|e| e.to_string())
+}
+
 /// The settings for connections that clients or other nodes open.
 fn server_config(
     tls: &Tls,
-    auth: TlsAuthClients,
+    verifier: Arc<dyn ClientCertVerifier>,
     identity: &Identity,
-    authorities: &Authorities,
 ) -> Result<Arc<ServerConfig>, String> {
-    let provider = Arc::new(provider(tls)?);
-    let builder = ServerConfig::builder_with_provider(provider.clone());
+    let builder = ServerConfig::builder_with_provider(Arc::new(provider(tls)?));
     let builder = builder.with_protocol_versions(&versions(&tls.protocols)?).map_err(|e| e.to_string())?;
-    let builder = match auth {
-        TlsAuthClients::No => builder.with_no_client_auth(),
-        wanted => {
-            let verifier =
-                WebPkiClientVerifier::builder_with_provider(Arc::new(authorities.roots()?), provider);
-            let optional = wanted == TlsAuthClients::Optional;
-            let verifier = if optional { verifier.allow_unauthenticated() } else { verifier };
-            builder.with_client_cert_verifier(verifier.build().map_err(|e| e.to_string())?)
-        }
-    };
-    let mut config = builder.with_cert_resolver(identity.resolver.clone());
+    let mut config =
+        builder.with_client_cert_verifier(verifier).with_cert_resolver(identity.resolver.clone());
     config.ignore_client_order = tls.prefer_server_ciphers;
     if tls.session_caching {
         config.session_storage = Arc::new(SessionCache::new(tls));

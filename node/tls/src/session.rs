@@ -56,6 +56,11 @@ impl TlsSession {
         self.session.is_handshaking()
     }
 
+    /// The certificates that the peer has presented, its own first.
+    pub fn peer_certificates(&self) -> Vec<Vec<u8>> {
+        self.session.peer_certificates().unwrap_or_default().iter().map(|der| der.to_vec()).collect()
+    }
+
     /// Keeps received bytes, to be fed later.
     pub fn keep(&mut self, received: &[u8]) {
         self.kept.extend_from_slice(received);

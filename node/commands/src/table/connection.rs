@@ -80,6 +80,19 @@ pub(super) const ROWS: &[Command] = &[
         ..ROW
     },
     Command {
+        name: "relay",
+        arity: 2,
+        syntax: "(ON|OFF)",
+        flags: NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | NO_MULTI | ALLOW_BUSY,
+        acl: CONNECTION,
+        group: Group::Connection,
+        since: "0.3.0",
+        summary: "Sets whether a member of a group relays the connection to its master.",
+        cross_core: CrossCore::Local,
+        run: Run::Server(ServerCommand::Relay),
+        ..ROW
+    },
+    Command {
         name: "reset",
         arity: 1,
         flags: NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | ALLOW_BUSY,

@@ -161,6 +161,7 @@ pub enum ServerCommand {
     Quit,
     Readonly,
     Readwrite,
+    Relay,
     Replconf,
     Replicaof,
     Reset,

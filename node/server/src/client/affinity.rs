@@ -23,6 +23,7 @@ use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
 use crate::client::options::Options;
 use crate::client::permissions::AccessControl;
+use crate::client::relayed::guest::Guest;
 use crate::client::task_channels::PromisedChannel;
 use crate::client::wait::Wait;
 use crate::process::env::Env;
@@ -92,6 +93,7 @@ pub struct MovingClient {
     activity: Activity,
     affinity: Affinity,
     proto: Proto,
+    guest: Option<Guest>,
     /// The requests that have not run.
     input: Vec<u8>,
 }
@@ -114,6 +116,10 @@ impl Client {
         self.affinity.is_pinned = true;
     }
 
+    pub(super) fn is_pinned(&self) -> bool {
+        self.affinity.is_pinned
+    }
+
     /// Whether its requests wait until it has moved.
     #[inline]
     pub fn is_moving(&self) -> bool {
@@ -132,6 +138,7 @@ impl Client {
     }
 
     fn into_moving(self) -> MovingClient {
+        let guest = self.moving_guest();
         let copy = |bytes: &Bytes| Bytes::copy_from_slice(bytes);
         let Options { name, lib_name, lib_version, .. } = &self.options;
         MovingClient {
@@ -146,6 +153,7 @@ impl Client {
                 ..self.options
             },
             proto: self.reply.proto,
+            guest,
             input: self.input.as_ref().and_then(|input| input.as_received()).unwrap_or_default().to_vec(),
             affinity: Affinity { lead: 0, moves: self.affinity.moves.saturating_add(1), ..self.affinity },
             activity: self.activity,
@@ -241,6 +249,7 @@ impl Clients {
             activity,
             affinity,
             proto,
+            guest,
             input,
         } = moving;
         if let Some(login) = access.login_as(login) {
@@ -248,6 +257,7 @@ impl Clients {
             let mut client = Client::new(endpoint, login, env.now_ms());
             (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
             client.reply.proto = proto;
+            client.set_guest(guest);
             client.append_input(&input);
             let index = self.table.insert(Box::new(client));
             self.start_receiving(index);

@@ -20,6 +20,7 @@ use crate::client::options::Options;
 use crate::client::output::{HeldOutput, PendingSend};
 use crate::client::permissions::Login;
 use crate::client::push::Pushed;
+use crate::client::relayed::Relayed;
 use crate::client::reply_queue::ReplyQueue;
 use crate::client::transaction::Transaction;
 use crate::client::wait::Wait;
@@ -98,6 +99,7 @@ pub struct Client {
     pub(super) held: Option<Box<HeldOutput>>,
     /// The replies that the ring is sending.
     pub(super) sending: Option<Box<PendingSend>>,
+    pub(super) relayed: Option<Box<Relayed>>,
 }
 
 impl Client {
@@ -129,6 +131,7 @@ impl Client {
             reply_queue: None,
             held: None,
             sending: None,
+            relayed: None,
         }
     }
 
@@ -191,6 +194,7 @@ impl Client {
             return;
         }
         self.closing = Closing::Now;
+        self.say_farewell();
         // In the middle of a send the stream is cut short, and the peer is right to see that.
         if let (Some(secure), None) = (&mut self.endpoint.secure, &self.sending) {
             secure.close_now(&self.endpoint.descriptor);
@@ -225,12 +229,23 @@ impl Client {
     /// Ends the TLS session, if there is one. Returns whether a `close_notify` must now be sent before the socket
     /// closes.
     pub fn end_tls(&mut self) -> bool {
-        self.endpoint.secure.as_mut().is_some_and(|secure| secure.send_close_notify()) && self.has_to_send()
+        // Its farewell must come first.
+        !self.is_guest()
+            && self.endpoint.secure.as_mut().is_some_and(|secure| secure.send_close_notify())
+            && self.has_to_send()
     }
 
     /// Whether all its requests were answered and all replies sent.
     pub fn is_answered(&self) -> bool {
         self.unsent() == 0 && self.reply_queue.is_none()
+    }
+
+    /// Whether a request has begun to run, and its reply is not on its way yet.
+    pub fn has_open_requests(&self) -> bool {
+        self.unsent() > self.sending_len()
+            || self.has_reply_queue()
+            || self.is_blocked()
+            || self.awaits_sibling()
     }
 
     /// Bytes of replies that were not sent yet.

@@ -76,9 +76,8 @@ impl Client {
 
     /// Whether it connected from this host.
     pub fn is_local(&self) -> bool {
-        self.endpoint.listener.is_unix()
-            || self.endpoint.peer.starts_with("127.")
-            || self.endpoint.peer.starts_with("[::1]")
+        let is_loopback = self.endpoint.peer.starts_with("127.") || self.endpoint.peer.starts_with("[::1]");
+        (self.endpoint.listener.is_unix() || is_loopback) && self.guest().is_none_or(|guest| guest.is_local)
     }
 
     /// `ip:port` of the peer; for a unix socket, its path.

@@ -95,6 +95,14 @@ impl Input {
             .filter(|_| self.big.is_none() && self.skip == 0 && self.cuts.is_empty())
     }
 
+    /// The bytes that have not run, as they were sent. They must begin with a complete request, or be unparsed.
+    pub fn into_received(self) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(self.len() + 2 * self.cuts.len());
+        self.each_part(|part| bytes.extend_from_slice(part.bytes()));
+        bytes.extend_from_slice(&self.bytes[self.start + self.consumed..]);
+        bytes
+    }
+
     /// Skips whole requests at the start of [`Input::unparsed`].
     pub fn skip_unparsed(&mut self, len: usize) {
         self.start += len;

@@ -12,6 +12,7 @@
 //!
 //! - `table`, `buffers`, `scheduling`: the connections by index, spare buffers, and when requests run.
 //! - `socket`: the steps of the event loop. `affinity`: which of them move to other cores.
+//! - `relayed`: those that another process serves, or has accepted.
 //! - `held_replies`: replies that wait for the disk or for replicas.
 //! - `push`: messages that answer no request.
 //! - `permissions`, `subscriber_rules`: which commands a client may run.
@@ -42,6 +43,7 @@ pub mod pending_report;
 pub mod permissions;
 pub mod postponed;
 pub mod push;
+pub mod relayed;
 mod replies;
 pub mod reply_queue;
 mod scheduling;
@@ -100,6 +102,8 @@ pub struct Clients {
     client_bytes: u64,
     pushed: Pushed,
     moves: Moves,
+    /// How many of the connections lead to the master, each for a relayed client.
+    links: usize,
 }
 
 impl Clients {
@@ -119,6 +123,7 @@ impl Clients {
             client_bytes: 0,
             pushed: Pushed::default(),
             moves: Moves::default(),
+            links: 0,
         }
     }
 

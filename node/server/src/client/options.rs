@@ -1,5 +1,6 @@
 //! What a client has set for its own connection: its name, its database and how its commands are treated.
 
+use acl::Password;
 use bytes::Bytes;
 use resp::Proto;
 use store::DbIndex;
@@ -22,7 +23,7 @@ pub(super) enum ReplyMode {
 }
 
 /// The options of a connection. The default is that of a new one.
-#[derive(Default)]
+#[derive(Default, Clone, PartialEq)]
 pub(super) struct Options {
     /// CLIENT SETNAME.
     pub(super) name: Bytes,
@@ -50,6 +51,12 @@ pub(super) struct Options {
     pub(super) tracks_reads: bool,
     /// MONITOR was sent.
     pub(super) monitor: bool,
+    /// RELAY OFF.
+    pub(super) is_direct: bool,
+    /// The password of its login, which each process that serves it checks again.
+    pub(super) password: Option<Password>,
+    /// The epoch of the first master of the group on which it has written.
+    pub(super) written_in: Option<u64>,
 }
 
 impl Client {
@@ -166,6 +173,7 @@ impl Client {
         (self.options.readonly, self.options.asking, self.options.no_evict, self.options.no_touch) =
             (false, false, false, false);
         self.options.db = 0;
+        (self.options.is_direct, self.options.password) = (false, None);
         self.options.reply_mode = ReplyMode::On;
         self.login = access.default_login();
     }

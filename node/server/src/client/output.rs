@@ -9,6 +9,7 @@ use runtime::ring::{ClientRing, Op};
 
 use crate::client::connection::{Client, Closing, Role};
 use crate::client::held_replies::{HeldReplies, Marks, Recipient, Source};
+use crate::client::relayed::RELAY_BUFFER;
 
 /// The maximum number of pieces in a send. The kernel's limit is 1024.
 const PIECES_MAX: usize = 512;
@@ -90,8 +91,9 @@ impl Client {
     /// Moves the replies written so far to `held`, unless they may leave now.
     #[inline]
     pub(super) fn hold_replies(&mut self, held: &mut HeldReplies) {
-        // The replication stream acknowledges nothing, so it need not wait for what other clients have done.
-        let needed = if self.is_replica() { Marks::default() } else { held.required() };
+        // The replication stream and relayed bytes acknowledge nothing of this process, so they need not wait for it.
+        let needed =
+            if self.is_replica() || self.partner().is_some() { Marks::default() } else { held.required() };
         let (needed, recipient) =
             (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
         let needed = if self.has_used_keys() { needed } else { needed.without(Source::Replicas) };
@@ -139,7 +141,13 @@ impl Client {
             return;
         }
         self.activity.served_ms = now_ms;
-        let plain = self.take_first_replies();
+        let mut plain = self.take_first_replies();
+        if self.is_relayed() {
+            if self.undo_pop(&plain).is_some() {
+                return;
+            }
+            self.put_in_frame(&mut plain);
+        }
         let reply = match &mut self.endpoint.secure {
             Some(secure) => Reply::from_encoded(secure.encrypt(&plain), plain.proto),
             None => plain,
@@ -181,7 +189,8 @@ impl Client {
 
     /// Whether nothing follows the next send, so that its completion is not needed.
     fn can_send_at_once(&self) -> bool {
-        self.role == Role::Client && self.closing == Closing::No && !self.has_to_send()
+        let holds_up_partner = self.is_relayed() && self.sending_len() >= RELAY_BUFFER;
+        !holds_up_partner && self.role == Role::Client && self.closing == Closing::No && !self.has_to_send()
     }
 
     fn submit_send(&mut self, ring: &mut ClientRing, at_once: bool) {

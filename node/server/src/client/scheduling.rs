@@ -139,7 +139,7 @@ impl Client {
     /// The peer has closed its side of the connection.
     pub fn peer_closed(&mut self) {
         match self.role {
-            Role::Client if !self.is_importing() => self.close(Closing::AfterRequests),
+            Role::Client if !self.is_importing() && !self.is_link() => self.close(Closing::AfterRequests),
             _ => self.shut(),
         }
     }

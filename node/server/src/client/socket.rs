@@ -114,7 +114,11 @@ impl Clients {
 
     /// Tells TLS clients that the end of their connections is intended, at the end of the process.
     pub fn end_tls_sessions(&mut self) {
-        self.table.iter_mut().filter(|client| client.endpoint.secure.is_some()).for_each(Client::shut);
+        // A guest goes on at the next master.
+        self.table
+            .iter_mut()
+            .filter(|client| client.endpoint.secure.is_some() && !client.is_guest())
+            .for_each(Client::shut);
     }
 
     /// Adds a new connection, and begins to receive from it.

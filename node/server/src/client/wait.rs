@@ -23,6 +23,8 @@ pub(super) enum Wait {
     Turn,
     /// It is about to leave for another core, where its requests run.
     Moving,
+    /// Its requests are for another process (`relayed`).
+    Relay,
 }
 
 impl Client {

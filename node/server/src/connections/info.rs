@@ -30,7 +30,7 @@ impl ClientTotals {
         let clients = &core.clients;
         let mut totals = ClientTotals { spare_memory: clients.spare_memory(), ..ClientTotals::default() };
         for client in clients.iter().chain(running) {
-            totals.count += 1;
+            totals.count += u64::from(!client.is_link());
             totals.replicas += u64::from(client.is_replica());
             totals.waiting += u64::from(client.counts_as_blocked());
             totals.memory += memory_of(core, client) as u64;
@@ -56,4 +56,5 @@ pub fn add_usage(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
     fields.max("client_recent_max_input_buffer", totals.longest_input);
     fields.max("client_recent_max_output_buffer", totals.longest_output);
     fields.sum("blocked_clients", waiting as u64 + totals.waiting);
+    fields.sum("ringmaster_relayed_clients", core.clients.links() as u64);
 }

@@ -12,7 +12,7 @@ use crate::replication;
 #[inline]
 pub(super) fn check_output(core: &mut Core, index: u32) {
     let Core { env, clients, .. } = core;
-    let Some(client) = clients.get(index) else { return };
+    let Some(client) = clients.get(index).filter(|client| client.partner().is_none()) else { return };
     let (unsent, limit) = match client.role() {
         Role::Replica => replica_backlog(core, index),
         _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),

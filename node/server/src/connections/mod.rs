@@ -13,7 +13,4 @@ pub mod limits;
 pub mod log_clients;
 pub mod moves;
 pub mod permissions;
-mod role;
 pub mod sockets;
-
-pub use role::role_changed;

@@ -37,6 +37,7 @@ pub fn log_in(core: &mut Core, client: &mut Client, args: &Args<'_>, user: &[u8]
         return false;
     };
     client.set_user(known, true, core.access.users());
+    client.set_password(password);
     true
 }
 

@@ -60,6 +60,7 @@ impl Core {
             // Commands of this client may be pending on any sibling.
             self.mesh.siblings().for_each(|core| ingress::forget_remote(self, &client, core));
         }
+        self.clients.end_pipe(&client, &self.access, self.data.settings());
         self.clients.remove(&mut client);
     }
 

@@ -58,6 +58,7 @@ use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
 use crate::pubsub::interests::SiblingInterests;
 use crate::pubsub::monitor::Monitors;
+use crate::relay::Relay;
 use crate::replication::Replication;
 use crate::scheduler::Scheduler;
 use crate::scripts::Scripting;
@@ -105,6 +106,7 @@ pub struct Core {
     pub group: Group,
     pub migration: Migration,
     pub ingress: Ingress,
+    pub relay: Relay,
     pub shutdown: CoreShutdown,
     pub questions: Questions,
 }
@@ -160,6 +162,7 @@ impl Core {
             group: Group::new(&config),
             migration: Migration::default(),
             ingress: Ingress::default(),
+            relay: Relay::default(),
             shutdown: CoreShutdown::default(),
             questions: Questions::default(),
         };

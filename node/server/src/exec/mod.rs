@@ -2,6 +2,7 @@
 //!
 //! `run_request` runs one parsed request. The order of its checks is visible to clients:
 //!
+//! - in a group: whether another process serves it
 //! - command name and number of arguments
 //! - the client: authentication, ACL rules, and the restrictions of subscribers, monitors and replicas
 //! - slot of the keys: forwarded to a sibling core, or redirected with MOVED or ASK
@@ -41,8 +42,10 @@ use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::place::{Place, check_place, place_request, place_transaction};
 use crate::exec::request::ResolvedRequest;
+use crate::group::Role;
 use crate::ingress::{Next, Path, Via};
 use crate::pubsub::monitor;
+use crate::relay::{self, Verdict};
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
 use crate::{eviction, ingress, migration};
@@ -58,8 +61,16 @@ impl Core {
     /// Runs one request. A reply that is ready at once is written, unless CLIENT REPLY suppresses it.
     fn run_and_reply(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
         self.clients.begin_command(client);
+        let mut refusal = None;
+        if !matches!(self.group.role(), Role::Alone) && client.is_ingress() {
+            match relay::judge(self, client, read.map(|(command, _)| command)) {
+                Verdict::Run => {}
+                Verdict::Later => return,
+                Verdict::Refuse(error) => refusal = Some(error),
+            }
+        }
         let path = match read {
-            Some((command, keys)) if client.is_ingress() => {
+            Some((command, keys)) if client.is_ingress() && refusal.is_none() => {
                 ingress::choose_path(self, client, command, args, keys)
             }
             _ => Some(Path::Owner),
@@ -72,7 +83,11 @@ impl Core {
         let before = client.reply().len();
         let had_queue = client.has_reply_queue();
         let asking = client.is_asking();
-        if let Err(error) = self.check_and_run(client, args, read, path, asking) {
+        let outcome = match (refusal, read) {
+            (Some(error), Some((command, _))) => self.turn_away(client, command, Obstacle::State(error)),
+            _ => self.check_and_run(client, args, read, path, asking),
+        };
+        if let Err(error) = outcome {
             client.break_transaction();
             client.discard_reply(mark, had_queue);
             let mark = client.reply().mark();

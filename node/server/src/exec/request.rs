@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
+use crate::client::relayed::RELAY_BUFFER;
 use crate::connections::limits;
 use crate::core::Core;
 use crate::core::message::Message;
@@ -22,7 +23,7 @@ use crate::prefetch::{PrefetchBatch, PrefetchKey};
 use crate::process::env::Env;
 use crate::route::KeySlots;
 use crate::telemetry::Telemetry;
-use crate::{blocking, ingress, prefetch, replication, route};
+use crate::{blocking, ingress, prefetch, relay, replication, route};
 
 /// A client that waits for siblings is read until this many bytes of further requests are buffered.
 const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;
@@ -97,6 +98,9 @@ impl Core {
         self.scheduler.received(client.active_ms() != self.env.now_ms());
         client.count_input(data.len(), self.env.now_ms());
         self.telemetry.count_input(data.len());
+        if client.is_relayed() && self.clients.pass_on(&self.env, client, data) {
+            return;
+        }
         self.clients.consider_move(&self.env, client);
         if !client.has_input() && client.may_run() {
             self.run_in_place(client, data);
@@ -194,6 +198,7 @@ impl Core {
             client.keep_input(input);
             check_query_buffer(&self.env, &mut self.telemetry, client);
         }
+        relay::depart_if_due(self, client);
     }
 
     /// Runs requests that had to wait and may run now.
@@ -236,9 +241,14 @@ impl Core {
         let Some(client) = self.clients.get_mut(index).filter(|client| client.is_half_closed()) else {
             return false;
         };
+        if client.awaits_relay() {
+            self.clients.pass_end(index);
+            return false;
+        }
         let (session, is_blocked, is_elsewhere) =
             (client.session(), client.is_blocked(), client.has_reply_queue());
-        let is_paused = client.is_postponed() && self.pause.until_ms(self.env.now_ms()).is_some();
+        let is_paused = client.is_postponed()
+            && (self.pause.until_ms(self.env.now_ms()).is_some() || !self.group.role().serves());
         // What is left of its input is an incomplete request, or one that would take an element when the peer is long gone.
         if client.may_run() && !is_elsewhere || is_paused && client.waits_to_take() {
             client.close_after_reply();
@@ -261,6 +271,8 @@ impl Core {
         let waits_for_siblings =
             client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
         waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
+            || client.is_postponed() && !self.group.role().serves() && client.input_len() >= RELAY_BUFFER
+            || client.awaits_relay() && self.clients.is_backed_up(client)
             || client.is_moving()
             || self.blocked.has_read_enough(&self.data, client)
     }

@@ -17,6 +17,7 @@ use crate::core::Core;
 use crate::exec::multi;
 use crate::group;
 use crate::pubsub::{Kind, monitor};
+use crate::relay;
 use crate::telemetry::{commandlog, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, search, storage, tracking, writes};
 
@@ -204,6 +205,8 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Quit => handlers::quit(call),
         ServerCommand::Readonly => handlers::readonly(call),
         ServerCommand::Readwrite => handlers::readwrite(call),
+        ServerCommand::Relay => relay::switch(call),
+        ServerCommand::Replconf if call.args.is(1, "relay") => relay::greeting::accept(core, call),
         ServerCommand::Replconf => replication::handlers::replconf(core, call),
         ServerCommand::Replicaof => replication::handlers::replicaof(core, call),
         ServerCommand::Reset => reset(core, call),

@@ -157,8 +157,11 @@ impl Member {
             };
         let has_copy = self.had_data == Some(true) || self.last_seen != 0;
         let follows = cluster.myself().is_replica() && !self.duty.leads() && has_copy;
+        let (reachable, in_sync) =
+            (cluster.nodes().filter(|node| !node.is_unreachable()), cluster.in_sync_replicas());
         Status {
             role,
+            present: reachable.map(|node| (node.id, in_sync.contains(&node.id))).collect(),
             epoch: cluster.master().unwrap_or(cluster.myself()).config_epoch,
             refuses: !cluster.is_ok() || !(leads || follows) || config.ringmaster.cluster_witness,
             leads,

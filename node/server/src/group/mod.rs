@@ -27,8 +27,8 @@ use config::Config;
 pub use self::drive::{begin, files_loaded, update_facts};
 pub use self::file::{adopt_layout, load};
 use self::member::Member;
-use crate::connections;
 use crate::core::Core;
+use crate::relay;
 
 /// The ingress of another member. A port is 0 if it is closed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,6 +72,8 @@ struct Status {
     may_lack_writes: bool,
     /// A shutdown need not wait for the group.
     has_left: bool,
+    /// The members that answer, and whether each is in sync.
+    present: Vec<(NodeId, bool)>,
 }
 
 /// What the cores share.
@@ -93,6 +95,25 @@ impl SharedGroup {
     /// The names and values of INFO group.
     pub fn report(&self) -> Vec<(String, String)> {
         lock(&self.report).clone()
+    }
+
+    /// One of these values; empty without a group.
+    pub fn field(&self, name: &str) -> String {
+        lock(&self.report)
+            .iter()
+            .find(|field| field.0 == name)
+            .map(|field| field.1.clone())
+            .unwrap_or_default()
+    }
+
+    /// The IP addresses of the members.
+    pub fn member_ips(&self) -> Vec<std::net::IpAddr> {
+        let report = lock(&self.report);
+        report
+            .iter()
+            .flat_map(|field| field.1.split(','))
+            .filter_map(|part| part.strip_prefix("ip=")?.parse().ok())
+            .collect()
     }
 
     /// Notes whether a core has loaded an AOF that `is_current`.
@@ -123,6 +144,12 @@ impl Group {
     #[inline]
     pub fn role(&self) -> &Role {
         &self.status.role
+    }
+
+    /// The epoch of the master.
+    #[inline]
+    pub fn epoch(&self) -> u64 {
+        self.status.epoch
     }
 
     /// Whether clients must not use the keys of this process.
@@ -194,7 +221,12 @@ fn adopt_status(core: &mut Core) {
     let before = std::mem::replace(&mut core.group.status, lock(&core.shared.group.status).clone());
     core.settle_loaded_aof();
     core.publish_obstacles();
+    for (member, was_in_sync) in before.present {
+        if !core.group.status.present.iter().any(|now| now.0 == member && (now.1 || !was_in_sync)) {
+            core.clients.cut_off_guests(member);
+        }
+    }
     if before.role != core.group.status.role {
-        connections::role_changed(core, before.role.serves() && !core.group.role().serves());
+        relay::role_changed(core, before.role.serves() && !core.group.role().serves());
     }
 }

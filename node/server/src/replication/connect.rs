@@ -81,6 +81,7 @@ impl Replication {
             resume: resume.then(|| (self.stream.history.id, self.offset())),
             capability: String::new(),
             fails_over: false,
+            is_member: false,
         }
     }
 }

@@ -26,6 +26,7 @@ fn secrets(command: CommandRef, args: &Args<'_>) -> Vec<usize> {
     let container = command.container.map_or("", |container| container.name);
     match (container, command.name) {
         ("", "auth") => (1..args.len()).collect(),
+        ("", "replconf") if args.is(1, "relay") => (2..args.len()).collect(),
         ("", "hello") => credentials(args, 2, &[("auth", 2), ("setname", 0)]),
         ("", "migrate") => credentials(args, 6, &[("auth", 1), ("auth2", 2)]),
         ("config", "set") => settings(args),

@@ -47,12 +47,12 @@ pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
     }
     let name = delete_command(env.config().keyspace.lazyfree_lazy_eviction);
     telemetry.count_evicted_key();
-    data.effects_mut().reset();
-    data.effects_mut().modified(key);
-    data.effects_mut().notify(key, Class::Evicted, "evicted");
     if data.is_imported() {
         core.propagation.journal_mut().set_diverged(true);
     }
+    data.effects_mut().reset();
+    data.effects_mut().modified(key);
+    data.effects_mut().notify(key, Class::Evicted, "evicted");
     core.notify_key_events(None);
     core.propagate_deletion(&[name, key]);
 }

@@ -163,7 +163,7 @@ fn better_core(env: &Env, clients: &Clients, kind: ListenerKind, socket: &OwnedF
 pub fn admit(core: &mut Core, kind: ListenerKind, needs_tls: bool, socket: OwnedFd) {
     let config = core.env.config();
     let (peer, local, is_remote) = addresses(&socket, kind);
-    if core.clients.count() >= config.limits.maxclients as usize
+    if core.clients.count() - core.clients.links() >= config.limits.maxclients as usize
         || !descriptors::has_room(core.env.process().core_count(), core.cluster.nodes().count())
     {
         core.telemetry.count_rejected_connection();

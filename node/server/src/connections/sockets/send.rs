@@ -48,6 +48,7 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
         clients.give_buffer(buffer);
     }
     clients.count_sent_pushes(&mut client);
+    clients.wake_partner(&client);
     if client.is_replica() {
         core.replication.replica_send_done(client.index(), core.env.now_ms());
     }
@@ -150,6 +151,9 @@ impl Flusher {
             } else {
                 self.closed.insert(index);
             }
+        } else if client.is_half_closed() && client.is_guest() && client.has_input() && client.may_run() {
+            // It takes back a pop.
+            clients.queue_flush(index);
         }
     }
 }

@@ -107,6 +107,7 @@ fn greeting(core: &Core) -> ReplicaInfo {
         capability,
         password,
         fails_over: failover == Some(Failover::InProgress),
+        is_member: is_member(core),
         ..own
     }
 }

@@ -1,0 +1,200 @@
+//! The ingress of every member of a group leads to its master.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpStream};
+
+use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
+
+use crate::one_server::{expect, next, send};
+use crate::tls::TestAuthority;
+
+struct Member {
+    process: Process,
+    ingress: u16,
+    tls_port: u16,
+}
+
+impl Member {
+    fn start(cores: u16, options: &str) -> Member {
+        let (ingress, tls_port) = (free_ports(1), free_ports(1));
+        let options = format!(
+            "--cluster-layout replicated --ingress-port {ingress} --cluster-secret bus --repl-diskless-sync-delay 0 \
+             --user app on >right ~* &* +@all {}",
+            options.replace("TLS_PORT", &tls_port.to_string())
+        );
+        Member { process: ringmaster(cores, &Vec::from_iter(options.split_whitespace())), ingress, tls_port }
+    }
+
+    /// A client that has sent these commands.
+    fn client(&self, lines: &str) -> Client {
+        let mut client = Client::connect(self.ingress);
+        expect(&mut client, lines, "");
+        client
+    }
+
+    fn itself(&self) -> Client {
+        self.client("RELAY OFF")
+    }
+
+    fn await_field(&self, field: &str, value: &str) {
+        wait_until(&format!("{field} is {value}"), || self.itself().info(field) == value);
+    }
+}
+
+/// A master and its replicas.
+fn group<const N: usize>(options: &str) -> (Member, [Member; N]) {
+    let master = Member::start(2, &format!("{options} --bootstrap yes"));
+    master.await_field("group_state", "ok");
+    let options = format!("{options} --cluster-seeds 127.0.0.1:{}", master.process.port);
+    let replicas = [(); N].map(|()| Member::start(1, &options));
+    for member in replicas.iter().chain([&master]) {
+        wait_until("all are ready", || {
+            member.itself().line("INFO group").text().matches("ready=1").count() == N
+        });
+        member.await_field("group_voters", &(N + 1).to_string());
+    }
+    (master, replicas)
+}
+
+const SYNCHRONOUS: &str = "--synchronous-replication yes --synchronous-replication-timeout 10000";
+
+#[test]
+fn a_connection_moves_between_the_master_and_its_own_process_within_a_pipeline() {
+    let (master, [replica]) = group("");
+    let (mut client, value) = (Client::connect(replica.ingress), "v".repeat(3 << 20));
+    assert_eq!(client.call(&["SET", "large", &value]), Value::ok());
+    expect(&mut client, "AUTH app right;SELECT 3;CLIENT SETNAME mine;MSET a 1 b 2;WAIT 1 0", ":1");
+    send(
+        &mut client,
+        "ROLE;READONLY;ROLE;GET a;INCR a;READWRITE;INCR a;RELAY OFF;ACL WHOAMI;RELAY ON;CLIENT GETNAME",
+    );
+    for wanted in ["*[master", "+OK", "*[slave", "1", "-READONLY", "+OK", ":2", "+OK", "app", "+OK", "mine"] {
+        let reply = next(&mut client);
+        assert!(reply.starts_with(wanted), "{reply}, and not {wanted}");
+    }
+    expect(&mut client, "READONLY", "+OK");
+    assert!(client.call(&["ECHO", &value]).text() == value);
+    expect(&mut client, "READWRITE;WATCH a;RELAY OFF", "-ERR This command is for another member");
+    expect(&mut client, "UNWATCH", "+OK");
+    expect(&mut master.itself(), "CLIENT KILL USER app", ":1");
+    assert_eq!(client.read(), None);
+
+    // The replies that a client does not read stay on the master, and come after its half-close.
+    let (mut slow, mut replies) = (TcpStream::connect(("127.0.0.1", replica.ingress)).unwrap(), Vec::new());
+    slow.write_all(("GET large\r\n".repeat(20) + "SET last 1\r\n").as_bytes()).unwrap();
+    slow.shutdown(Shutdown::Write).unwrap();
+    let buffered = || replica.itself().info_number::<usize>("client_recent_max_output_buffer");
+    wait_until("all have run", || {
+        replica.itself().line("EXISTS last") == Value::Integer(1) && buffered() > 0
+    });
+    assert!(buffered() < 20 << 20);
+    assert!(
+        master
+            .itself()
+            .line("CLIENT LIST")
+            .text()
+            .contains(&format!(" addr={} ", slow.local_addr().unwrap()))
+    );
+    slow.read_to_end(&mut replies).unwrap();
+    assert_eq!(replies.len(), 20 * (value.len() + 12) + 5);
+    replica.await_field("ringmaster_relayed_clients", "0");
+}
+
+#[test]
+fn the_master_checks_the_login_and_the_certificate_of_the_client() {
+    let (paper, other) = (TestAuthority::new(), TestAuthority::new());
+    let [own, key, ca] = ["own.crt", "own.key", "ca.crt"].map(|name| paper.path(name));
+    let (master, [replica]) = group(&format!(
+        "--ingress-tls-port TLS_PORT --tls-cert-file {own} --tls-key-file {key} --tls-ca-cert-file {ca} --tls-replication yes"
+    ));
+    assert_eq!(paper.cli_with_certificate(replica.tls_port, &["INCR", "a"]), "1\n");
+    expect(&mut replica.itself(), "CONFIG SET tls-auth-clients no", "+OK");
+    assert!(paper.cli_with_certificate(replica.tls_port, &["INCR", "a"]).contains("no certificates"));
+    let both = other.path("both.crt");
+    std::fs::write(&both, [&ca, &other.path("ca.crt")].map(|path| std::fs::read(path).unwrap()).concat())
+        .unwrap();
+    expect(&mut replica.itself(), &format!("CONFIG SET tls-auth-clients yes tls-ca-cert-file {both}"), "+OK");
+    assert!(
+        other
+            .cli_with_certificate(replica.tls_port, &["--cacert", &ca, "INCR", "a"])
+            .contains("UnknownIssuer")
+    );
+
+    let mut admin = master.itself();
+    let [id, member] = ["group_id", "group_myid"].map(|field| admin.info(field));
+    expect(
+        &mut admin,
+        &format!("REPLCONF RELAY {id} {member} {} 127.0.0.9:1 127.0.0.1:1 0 x TCP", "0".repeat(64)),
+        "-NOPERM",
+    );
+    expect(&mut admin, "ACL SETUSER app resetpass >newer -incr;CONFIG SET requirepass members", "+OK");
+    expect(
+        &mut Client::connect(replica.ingress),
+        "GET a",
+        "-ERR The master refuses the relayed connection: NOAUTH",
+    );
+    expect(&mut replica.itself(), "CONFIG SET masterauth members", "+OK");
+    expect(
+        &mut replica.client("READONLY;AUTH app right;READWRITE"),
+        "GET a",
+        "-ERR The master refuses the relayed connection: WRONGPASS",
+    );
+    let mut client = Client::connect(replica.ingress);
+    for (lines, wanted) in
+        [("GET a", "-NOAUTH"), ("AUTH app right", "-WRONGPASS"), ("AUTH app newer;INCR a", "-NOPERM")]
+    {
+        expect(&mut client, lines, wanted);
+    }
+    expect(&mut client, "READONLY;GET a", "-WRONGPASS");
+    assert_eq!(client.read(), None);
+}
+
+#[test]
+fn only_connections_without_open_requests_and_other_state_outlast_the_master() {
+    let (mut master, [replica, _other]) = group(SYNCHRONOUS);
+    let mut idle = replica.client("HELLO 3 AUTH app right;SELECT 2;MULTI;INCR a;INCR b;EXEC");
+    let mut lost = ["PING", "WATCH a", "MULTI", "SUBSCRIBE news", "CLIENT TRACKING on bcast"]
+        .map(|line| replica.client(line));
+    send(&mut lost[0], "BLPOP jobs 0");
+    master.itself().wait_for_blocked(1);
+    master.process.kill();
+    lost.iter_mut().for_each(|client| assert_eq!(client.read(), None));
+    replica.await_field("ringmaster_relayed_clients", "0");
+    expect(&mut idle, "INCR a", ":2");
+    assert!(idle.line("CLIENT INFO").text().contains("user=app redir=-1 resp=3"));
+}
+
+#[test]
+fn a_handover_runs_the_requests_that_wait_once() {
+    let (master, [successor, other]) = group("");
+    let mut clients = [&master, &successor, &other].map(|member| member.client("SELECT 1;INCR a"));
+    expect(&mut master.itself(), "CLIENT PAUSE 100000 WRITE", "+OK");
+    clients.iter_mut().for_each(|client| send(client, "INCR a;INCR a"));
+    master.itself().wait_for_blocked(3);
+    expect(&mut successor.itself(), "GROUP FAILOVER", "+OK");
+    // On a busy machine, the old master may take too long to return them.
+    let served = clients.iter_mut().filter_map(|client| client.read().and(client.read())).count();
+    expect(&mut clients[0], "GET a", &(3 + 2 * served).to_string());
+    expect(&mut clients[0], "WAIT 1 0", "-ERR The master has changed");
+}
+
+#[test]
+fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
+    let (mut master, [silent, mut other]) = group(SYNCHRONOUS);
+    let mut worker = silent.client("SELECT 1");
+    send(&mut worker, "BRPOP a b 0");
+    wait_until("it blocks", || master.itself().info("blocked_clients") != "0");
+    silent.process.freeze();
+    let mut client = master.client("CONFIG SET synchronous-replication-timeout 2000;SELECT 1;LPUSH a job");
+    expect(&mut client, "BRPOP a 0", "*[a, job]");
+    silent.process.thaw();
+    assert_eq!(worker.read(), None);
+
+    other.process.kill();
+    master.process.kill();
+    expect(&mut silent.itself(), "CONFIG SET cluster-node-timeout 100", "+OK");
+    silent.await_field("group_state", "down");
+    let mut client = Client::connect(silent.ingress);
+    expect(&mut client, "GET a", "-CLUSTERDOWN");
+    assert!(client.line("INFO health").text().contains("health_group_down"));
+}
