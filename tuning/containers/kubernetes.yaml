@@ -1,4 +1,5 @@
 # Three processes of two cores on three hosts: three masters, each with a replica on another host.
+# For clients without cluster support, kubernetes-replicated.yaml has "cluster-layout replicated".
 # node/docs/install.md, "Containers", has the steps.
 # secret.conf sets requirepass and masterauth, and cluster-secret, which closes the cluster bus.
 apiVersion: v1

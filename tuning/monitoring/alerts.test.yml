@@ -17,6 +17,8 @@ tests:
       - { series: 'ringmaster_health_check_failing{instance="ill",core="1",check="half_of_votes",severity="warning"}', values: 1+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="well",core="0"}', values: 1+0x30 }
       - { series: 'ringmaster_replication_replica_lag_seconds{instance="ill",core="0"}', values: 0+60x30 }
+      - { series: 'ringmaster_group_epoch{instance="well"}', values: 1+0x20 2+0x9 }
+      - { series: 'ringmaster_group_epoch{instance="ill"}', values: 1+1x30 }
       - { series: 'ringmaster_memory_bytes{instance="well",core="0"}', values: 95+0x30 }
       - { series: 'ringmaster_memory_bytes{instance="ill",core="0"}', values: 95+0x30 }
       - { series: 'ringmaster_maxmemory_bytes{instance="well"}', values: 0+0x30 }
@@ -28,7 +30,7 @@ tests:
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertstate="firing"})
         eval_time: 25m
-        exp_samples: [{ labels: '{instance="ill"}', value: 8 }]
+        exp_samples: [{ labels: '{instance="ill"}', value: 9 }]
     alert_rule_test:
       - alertname: RingmasterHealthWarning
         eval_time: 6m

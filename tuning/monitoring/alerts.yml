@@ -28,6 +28,10 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations: { summary: "Replica {{ $labels.replica }} has not acknowledged the replication stream for over 10 seconds" }
+      - alert: RingmasterGroupUnstable
+        expr: changes(ringmaster_group_epoch[15m]) > 5
+        labels: { severity: warning }
+        annotations: { summary: "The group of {{ $labels.instance }} keeps changing its master" }
       - alert: RingmasterMemoryNearlyFull
         expr: sum without (core) (ringmaster_memory_bytes) / (ringmaster_maxmemory_bytes > 0) > 0.9
           unless sum without (core) (rate(ringmaster_keys_evicted_total[15m])) > 0

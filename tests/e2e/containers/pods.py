@@ -105,9 +105,9 @@ def command_probe(command):
     return lambda pod: run(pod).returncode == 0
 
 
-def kubernetes():
+def kubernetes(file="kubernetes.yaml"):
     """The name for clients, and the pods."""
-    objects = {one["kind"]: one for one in yaml.safe_load_all((MANIFESTS / "kubernetes.yaml").read_text())}
+    objects = {one["kind"]: one for one in yaml.safe_load_all((MANIFESTS / file).read_text())}
     service, stateful = objects["Service"]["metadata"]["name"] + ".shop.svc", objects["StatefulSet"]
     (container,) = stateful["spec"]["template"]["spec"]["containers"]
     probes = [http_probe(container[kind + "Probe"]["httpGet"]) for kind in ("startup", "readiness", "liveness")]

@@ -47,7 +47,7 @@ pub enum Protection {
 
 impl Protection {
     /// As INFO shows it.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Protection::Off => "off",
             Protection::Ok => "ok",

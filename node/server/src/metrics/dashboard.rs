@@ -50,6 +50,7 @@ pub fn state(core: &Core, process: &Report, cores: &[Option<Report>]) -> String 
         "slot_stats": core.telemetry.counts_slots(),
         "buckets_us": BUCKETS_US,
         "process": plain_values(process),
+        "group": Value::from_iter(core.shared.group.report()),
         "cores": cores.collect::<Vec<_>>(),
         "nodes": core.cluster.nodes().map(|node| describe(core, node)).collect::<Vec<_>>(),
         "machines": health::machines(&core.cluster).iter().map(ids).collect::<Vec<_>>(),

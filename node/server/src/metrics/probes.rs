@@ -9,6 +9,7 @@ use runtime::executor;
 
 use crate::admin::info::health::awaits_sync;
 use crate::core::Core;
+use crate::group::Role;
 use crate::metrics::collect::ask;
 use crate::metrics::http::{Request, Response};
 use crate::metrics::questions::{Answer, Health, Question};
@@ -39,7 +40,7 @@ pub(super) fn health_of(core: &Core) -> Health {
         is_loading: core.loading.is_loading(),
         is_busy: core.scripting.is_busy(),
         is_stopping: core.shared.shutdown.is_requested(),
-        is_cluster_down: !core.cluster.is_ok(),
+        is_cluster_down: !core.cluster.is_ok() || *core.group.role() == Role::Unknown,
         // A replica that has lost its master stays ready: it is about to take over.
         awaits_sync: awaits_sync(core),
     }

@@ -87,6 +87,17 @@ const fn of_process(name: &'static str, kind: Kind, help: &'static str, read: Re
     row(name, kind, Scope::Process, help, read)
 }
 
+/// A field of INFO group, in a member of one.
+fn group_number(core: &Core, field: &str) -> Samples {
+    core.shared.group.field(field).parse().into_iter().map(Sample::plain).collect()
+}
+
+/// Whether such a field has this `value`.
+fn group_flag(core: &Core, field: &str, value: &str) -> Samples {
+    let found = Some(core.shared.group.field(field)).filter(|found| !found.is_empty());
+    found.into_iter().map(|found| Sample::plain(f64::from(found == value))).collect()
+}
+
 /// All metrics.
 pub(super) const METRICS: &[Metric] = &[
     // The process.
@@ -298,7 +309,7 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_is_replica",
         "1 if the node is a replica",
-        Read::One(|core| f64::from(core.replication.is_replica())),
+        Read::One(|core| f64::from(core.replication.is_replica() || health::is_group_replica(core))),
     ),
     gauge("replication_offset_bytes", "Current replication offset", Read::Info("master_repl_offset")),
     gauge("replication_replicas", "Connected replicas", Read::Info("connected_slaves")),
@@ -325,12 +336,12 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_protected",
         "1 if synchronous replication is in force, so that a failover would keep every acknowledged write",
-        Read::One(|core| f64::from(core.cluster.protection() == Protection::Ok)),
+        Read::One(|core| f64::from(health::has_protection(core, Protection::Ok))),
     ),
     gauge(
         "replication_synchronous",
         "1 if synchronous-replication is on for the shard",
-        Read::One(|core| f64::from(core.cluster.protection() != Protection::Off)),
+        Read::One(|core| f64::from(!health::has_protection(core, Protection::Off))),
     ),
     gauge(
         "replication_in_sync_replicas",
@@ -351,6 +362,54 @@ pub(super) const METRICS: &[Metric] = &[
         "replication_refused_syncs_total",
         "Partial resynchronization requests denied",
         Read::Info("sync_partial_err"),
+    ),
+    // The group.
+    of_process(
+        "group_ok",
+        Kind::Gauge,
+        "1 if the group has a master that this member can reach",
+        Read::Many(|core| group_flag(core, "group_state", "ok")),
+    ),
+    of_process(
+        "group_is_master",
+        Kind::Gauge,
+        "1 if this member is the master",
+        Read::Many(|core| group_flag(core, "group_role", "master")),
+    ),
+    of_process(
+        "group_epoch",
+        Kind::Gauge,
+        "Epoch of the master, which rises with each failover",
+        Read::Many(|core| group_number(core, "group_epoch")),
+    ),
+    of_process(
+        "group_voters",
+        Kind::Gauge,
+        "Members that have a vote",
+        Read::Many(|core| group_number(core, "group_voters")),
+    ),
+    of_process(
+        "group_reachable_voters",
+        Kind::Gauge,
+        "Voters that this member can reach",
+        Read::Many(|core| group_number(core, "group_reachable_voters")),
+    ),
+    of_process(
+        "group_in_sync_replicas",
+        Kind::Gauge,
+        "Replicas that have every acknowledged write",
+        Read::Many(|core| group_number(core, "group_in_sync_replicas")),
+    ),
+    of_process(
+        "group_can_fail_over",
+        Kind::Gauge,
+        "1 if the group would survive the loss of its master",
+        Read::Many(|core| group_number(core, "group_can_fail_over")),
+    ),
+    gauge(
+        "relayed_clients",
+        "Clients that are relayed to the master of the group",
+        Read::Info("ringmaster_relayed_clients"),
     ),
     // The cluster.
     gauge(

@@ -9,6 +9,7 @@ use cluster::{Cluster, Node, Protection};
 use commands::table::WRITE;
 
 use crate::core::Core;
+use crate::group::Role;
 use crate::storage;
 use crate::telemetry::{Sample, Samples};
 
@@ -35,6 +36,12 @@ const fn warning(name: &'static str, text: &'static str, fails: Condition) -> Ch
 /// All checks, the critical ones first.
 pub const CHECKS: &[Check] = &[
     critical("cluster_down", "The cluster is down", |core| !core.cluster.is_ok()),
+    critical("group_down", "The group has no master that this member can reach", |core| {
+        *core.group.role() == Role::Unknown
+    }),
+    critical("relay_fails", "Clients cannot be relayed to the master of the group", |core| {
+        core.relay.is_failing()
+    }),
     critical("slots_unassigned", "Not all slots are assigned to a master", |core| {
         core.cluster.nodes().map(|node| node.slots.len()).sum::<usize>() < base::SLOT_COUNT
     }),
@@ -72,6 +79,7 @@ pub const CHECKS: &[Check] = &[
     }),
     warning("nodes_failing", "Some nodes of the cluster are not reachable", |core| {
         core.cluster.nodes().any(Node::is_unreachable)
+            || core.group.cluster().is_some_and(|group| group.nodes().any(Node::is_unreachable))
     }),
     warning("replica_without_data", "A replica does not have its master's data yet", |core| {
         awaits_sync(core) || core.replication.has_syncing_replica(&core.env)
@@ -85,12 +93,16 @@ pub const CHECKS: &[Check] = &[
     warning("shard_without_replica", "A master has no reachable replica", |core| {
         !masters_without_replica(core).is_empty()
     }),
+    warning("group_cannot_fail_over", "The group would not survive the loss of its master", |core| {
+        *core.group.role() == Role::Master && core.shared.group.field("group_can_fail_over") == "0"
+    }),
     warning(
         "writes_unprotected",
         "Synchronous replication is not in force, so a failover can lose acknowledged writes",
         |core| {
             core.cluster.myself().is_voter()
-                && !matches!(core.cluster.protection(), Protection::Off | Protection::Ok)
+                && core.group.role().serves()
+                && ![Protection::Off, Protection::Ok].iter().any(|it| has_protection(core, *it))
         },
     ),
     warning(
@@ -117,11 +129,26 @@ pub fn verdicts(core: &Core) -> Verdicts {
     Verdicts(CHECKS.iter().map(|check| (check.fails)(core)).collect())
 }
 
+/// Whether the writes of this core have this `protection`, in its shard or in the group.
+pub fn has_protection(core: &Core, protection: Protection) -> bool {
+    match core.group.role() {
+        Role::Alone => core.cluster.protection() == protection,
+        _ => core.shared.group.field("group_synchronous_replication") == protection.name(),
+    }
+}
+
 /// Whether this core, or the process, is a replica that does not have its master's data yet.
 pub fn awaits_sync(core: &Core) -> bool {
     let source = core.shared.replication.with(|shared| shared.master());
     core.cluster.myself().is_replica() && !core.replication.has_been_in_sync()
         || source.is_some_and(|master| !master.has_been_up())
+        || is_group_replica(core)
+            && (core.group.refuses_keys() || has_protection(core, Protection::OutOfSync))
+}
+
+/// Whether the process keeps a copy for the master of its group.
+pub fn is_group_replica(core: &Core) -> bool {
+    matches!(core.group.role(), Role::Replica(_)) && !core.env.config().ringmaster.cluster_witness
 }
 
 /// The nodes, reachable or not, by IP address; by process if all have the same.
