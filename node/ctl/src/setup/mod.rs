@@ -180,7 +180,14 @@ impl Machines {
 pub fn run(session: &mut Session, command: &Command) -> Result<()> {
     let survey = session.deployment()?;
     let _turn = command.is_change().then(|| Turn::take(session, &survey)).transpose()?;
-    let processes = survey.all_first_cores();
+    // It may be the source of a migration, which is still in production.
+    let is_foreign = |it: &&Node| {
+        survey.layout.is_by_process() && it.answers() && it.info.text("ringmaster_version").is_empty()
+    };
+    let (foreign, processes): (Vec<_>, Vec<_>) = survey.all_first_cores().into_iter().partition(is_foreign);
+    foreign
+        .iter()
+        .for_each(|node| say!("{} is left out, because it is not a Ringmaster server.", node.name()));
     let read = |node: &&Node| {
         let setup = node.silence.clone().map_or_else(|| Setup::read(session, &node.line.address), Err)?;
         match (command, &setup.users, &setup.libraries) {

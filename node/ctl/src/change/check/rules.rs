@@ -12,7 +12,7 @@ pub const MEMORY: &str = "memory";
 type Rule = fn(&Situation) -> Vec<Finding>;
 
 /// With their names in JSON.
-pub const ALL: [(&str, Rule); 9] = [
+pub const ALL: [(&str, Rule); 10] = [
     ("stranded_replicas", stranded_replicas),
     ("plain_clients", plain_clients),
     ("databases", databases),
@@ -22,6 +22,7 @@ pub const ALL: [(&str, Rule); 9] = [
     ("definitions", definitions),
     ("replication", replication),
     ("loopback", loopback),
+    ("health", health),
 ];
 
 const USE_GROUP: &str = "To keep one server with failover, start the new machines with 'cluster-layout replicated' and add \
@@ -257,7 +258,7 @@ fn settings(it: &Situation) -> Vec<Finding> {
                 format!("{} has {name} '{is}', but the keys come from {} with '{was}'.", new.name, old.name);
             if was != is && is_weaker(old, new) {
                 findings.insert((&new.name, name), risk(what, "Give both the same setting."));
-            } else if was != is && new.is_new {
+            } else if was != is && new.is_new && !was.is_empty() && !is.is_empty() {
                 findings.entry((&new.name, name)).or_insert(Warning(what));
             }
         }
@@ -349,4 +350,17 @@ fn loopback(it: &Situation) -> Vec<Finding> {
         risk(what, "Name it by an address that they reach, and use that in bind and cluster-announce-ip.")
     };
     it.processes.iter().filter(|_| has_other_hosts).filter(is_local).map(describe).collect()
+}
+
+/// The health checks by which a machine cannot keep or serve what it gets.
+fn health(it: &Situation) -> Vec<Finding> {
+    let mut failing = BTreeSet::new();
+    for (_, new) in it.transfers() {
+        for (check, value) in new.cores.iter().flat_map(|core| core.info.with_prefix("health_")) {
+            if ["save_blocks_writes", "aof_blocks_writes", "relay_fails"].contains(&check) {
+                failing.insert(format!("{}: {}.", new.name, value.trim_start_matches("critical,")));
+            }
+        }
+    }
+    failing.into_iter().map(|what| risk(what, "Its log names the cause.")).collect()
 }
