@@ -149,6 +149,14 @@ pub fn set_source(core: &mut Core, source: Option<Address>) -> CommandResult {
     if is_any_core_busy(core) {
         return Err(BUSY);
     }
+    // Sentinel sends that to a former replica which has been promoted without it.
+    let is_empty = |core: &mut Core| core.data.keys().is_empty();
+    if source.is_some()
+        && !core.data.is_imported()
+        && core.on_cores(&core.all_cores(), is_empty).contains(&false)
+    {
+        return Err(Error::new("ERR REPLICAOF would overwrite the keys of the group. Use FLUSHALL first"));
+    }
     on_first(core, |core| {
         let (leads, now) = (member(core).leads(), core.env.bus_now());
         let cluster = Some(formed(core)?).filter(|cluster| leads && cluster.is_ok()).ok_or(NOT_MASTER)?;

@@ -176,6 +176,9 @@ impl<'a> LinkTask<'a> {
             (Ended::Broken(why), Ok(address)) => {
                 routine_warning!("The link to PRIMARY {address} is down: {why}")
             }
+            (Ended::Unusable(why), Ok(address)) if self.core.borrow().env.config().is_replicated() => {
+                warning!("Replication from {address} has stopped: {why}. A restart starts it again.")
+            }
             (Ended::Unusable(why), Ok(address)) => {
                 warning!("Replication from {address} has stopped: {why}. REPLICAOF starts it again.")
             }

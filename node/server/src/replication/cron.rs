@@ -31,6 +31,7 @@ pub fn cron(core: &mut Core) {
     begin_due_full_sync(core, false);
     let Core { env, replication, .. } = core;
     replication.count_good_replicas(env);
+    replication.warn_of_sentinel(env);
 }
 
 /// Aborts a full synchronization if the master has been silent for the node timeout, on this link and on the cluster
@@ -46,6 +47,26 @@ pub fn abort_lost_full_sync(core: &mut Core) {
 }
 
 impl Replication {
+    /// Warns once that `synchronous-replication` does not cover REPLICAOF.
+    fn warn_of_sentinel(&mut self, env: &Env) {
+        let is_expected = env.config().ringmaster.synchronous_replication && !env.config().is_replicated();
+        let is_linked = || {
+            self.process.with(|shared| {
+                shared.source.is_some() || shared.stream.replicas.iter().any(|it| !it.snapshot_only)
+            })
+        };
+        if env.index() == 0
+            && is_expected
+            && is_linked()
+            && !std::mem::replace(&mut self.warned_of_sentinel, true)
+        {
+            warning!(
+                "synchronous-replication has no effect on replicas that use REPLICAOF, so a failover by Sentinel can lose \
+                 acknowledged writes. Use cluster-layout replicated instead."
+            );
+        }
+    }
+
     /// Frees a backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be promoted.
     fn free_backlog_if_idle(&mut self, env: &Env, scope: Scope) {
         let (now_ms, ttl_s) = (env.now_ms(), env.config().replication.repl_backlog_ttl);

@@ -92,6 +92,7 @@ pub struct Replication {
     process: Arc<ProcessReplication>,
     /// The log has said that replicas need further databases.
     warned_of_databases: bool,
+    warned_of_sentinel: bool,
     /// The stream of this core grew since the replicas were last served.
     has_new_data: bool,
     /// This core has changed the stream of the process, and must tell the cores that have its replicas.
@@ -147,6 +148,7 @@ impl Replication {
             stream: Stream::new(Scope::Core, env.now_ms()),
             process,
             warned_of_databases: false,
+            warned_of_sentinel: false,
             has_new_data: false,
             has_process_news: false,
             serves_process: false,
