@@ -312,3 +312,11 @@ fn logs_with_a_replication_offset() {
     let line = "end at offset 174 of the replication ID b4ade93e";
     wait_until("it finds the offset", || server.log().contains(line));
 }
+
+#[test]
+fn the_only_member_of_a_group() {
+    let server = open(ringmaster(1, &["--ingress-port", &free_ports(1).to_string()]), "0.3.0/group", &[]);
+    let mut client = Client::connect(server.port);
+    wait_until("it serves", || client.line("GET a").text() == "1");
+    assert!(client.info("group_myid").starts_with("20e3068c"));
+}

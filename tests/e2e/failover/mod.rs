@@ -1,5 +1,6 @@
 //! Clusters of several processes: how they form, fail over on order, restart, and survive partitions.
 
+mod group;
 mod notifications;
 mod orders;
 mod placement;

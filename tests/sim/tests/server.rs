@@ -56,6 +56,12 @@ fn the_first_seeds_with_synchronous_replication_pass() {
 }
 
 #[test]
+fn the_first_seeds_with_a_group_pass() {
+    digest(&mut Command::new(SIM), "--seeds 3000000000 3000000029");
+    digest(&mut Command::new(SIM), "--seeds 4000000000 4000000004");
+}
+
+#[test]
 fn scenarios_pass_and_reach_their_marks() {
     let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("it exists");
     let files: BTreeSet<_> = folder.map(|entry| entry.expect("it is readable").path()).collect();

@@ -28,6 +28,7 @@ pub const IN_ORDER: &str = "requests are run and answered in order";
 pub const PIPELINES: &str = "other clients see a pipeline take effect in order";
 pub const ONE_ORDER: &str = "all reads of a key show its writes in the same order";
 pub const SERIAL: &str = "transactions have the same order in all their keys";
+pub const STRICT: &str = "the history of a group is strictly serializable";
 pub const ONE_CHANNEL: &str = "the subscribers of an ingress get all messages in one order";
 pub const ENDS: &str = "every request ends";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
@@ -414,7 +415,8 @@ pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request:
     let has_faults =
         history.outage() >= Duration::from_millis(500) || !history.ends.is_empty() || history.has_resyncs;
     let is_unconfirmed = setup.is_synchronous && (has_faults || history.has_demanded_replicas);
-    let has_reason = is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed;
+    let has_reason =
+        is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed || setup.is_group();
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
 }
 

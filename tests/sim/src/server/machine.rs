@@ -149,7 +149,10 @@ impl Machine {
             }
             self.enter_end(world, &processes, restart);
             if restart.how == Ending::LostDisk {
-                self.host.lose_files(|path| !path.contains("nodes.conf"));
+                self.host.lose_files(|path| !path.contains("nodes.conf") && !path.contains("group.conf"));
+            }
+            if world.setup.is_group() {
+                super::group::note_end(world, self.index, restart.how);
             }
             if let Some(core) = restart.loses_nodes_file {
                 self.lose_nodes_file(core);
@@ -184,7 +187,7 @@ impl Machine {
             || world.history.borrow().lone_masters.contains(&machine);
         let end = End { machine, is_of_follower, how, down, files, has_lone_master, recovered_ends };
         world.history.borrow_mut().ends.push(end);
-        if world.setup.is_synchronous {
+        if world.setup.is_synchronous && !world.setup.is_group() {
             kernel::spawn(synchronous::watch_recovery(world));
         }
         world.books.borrow_mut().writes.iter_mut().for_each(|write| write.reached[machine] = None);

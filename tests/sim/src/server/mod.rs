@@ -9,6 +9,7 @@
 //! - `availability`: the faults that must not take the service down
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
 //! - `synchronous`: what differs with `synchronous-replication`
+//! - `group`: the plans, clients and checks for `cluster-layout replicated`
 //! - What the checks go by: `books`, all writes with their outcomes; `history`, what has happened to the servers
 //! - What the steps use: `world`, `machine`, `connection`, `topology`
 //! - `seed`: one run; `runner`: many seeds on all CPUs; `shrink`, `report`: what is shown of a failure
@@ -25,6 +26,7 @@ mod encounter_plan;
 mod exceptions;
 mod faults;
 mod followers;
+mod group;
 mod handovers;
 mod history;
 mod history_plan;

@@ -17,8 +17,10 @@ const FIRST_FOLLOWED_SEED: u64 = 1_000_000_000;
 
 /// From this one on they have `synchronous-replication` instead.
 const FIRST_SYNCHRONOUS_SEED: u64 = 2_000_000_000;
+/// From these on they have `cluster-layout replicated`: with synchronous replication, and without.
+const FIRST_GROUP_SEEDS: (u64, u64) = (3_000_000_000, 4_000_000_000);
 
-/// The names of the families of seeds, and the first of each. The general seeds include some plans of all the others.
+/// The names of the families of seeds, and the first of each. The general seeds include some plans of the others, except groups.
 pub const FAMILIES: &[(&str, u64)] = &[
     ("general", 1),
     ("encounters", encounter_plan::SEEDS.start),
@@ -26,6 +28,8 @@ pub const FAMILIES: &[(&str, u64)] = &[
     ("moves", move_plan::SEEDS.start),
     ("followers", FIRST_FOLLOWED_SEED),
     ("synchronous", FIRST_SYNCHRONOUS_SEED),
+    ("groups", FIRST_GROUP_SEEDS.0),
+    ("asynchronous-groups", FIRST_GROUP_SEEDS.1),
 ];
 
 /// What a step does. `play` names the function for each.
@@ -73,6 +77,8 @@ pub enum Action {
     KillWhileForming,
     PowerCut,
     LoseDisk,
+    /// The member of a group comes back without any file.
+    Replace,
     FullDisk,
     FailingDisk,
     SlowDisk,
@@ -240,6 +246,9 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
+        if seed >= FIRST_GROUP_SEEDS.0 {
+            return super::group::plan::draw(dice, seed < FIRST_GROUP_SEEDS.1);
+        }
         let is_general = seed < encounter_plan::SEEDS.start;
         if encounter_plan::SEEDS.contains(&seed) || is_general && seed % 5 >= 2 {
             return encounter_plan::draw(dice);

@@ -13,7 +13,9 @@ use super::requests::{Operation, Request};
 use super::rest::{self, answer, eventually, healed};
 use super::setup::{Shape, address};
 use super::world::World;
-use super::{availability, faults, followers, handovers, moves, observers, operator, scripts, searcher};
+use super::{
+    availability, faults, followers, group, handovers, moves, observers, operator, scripts, searcher,
+};
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
 pub async fn play(plan: Plan) {
@@ -24,6 +26,12 @@ pub async fn play(plan: Plan) {
     }
     let (early, steps) = plan.steps.into_iter().partition(|step| step.action == Action::KillWhileForming);
     take_all(world, early).await;
+    if world.setup.is_group() {
+        eventually(async || group::healed(world).await).await;
+        faults::slow_down(world);
+        take_all(world, steps).await;
+        return group::check(world).await;
+    }
     form(world).await;
     fill(world).await;
     // The first data is safe only now, so nothing before can excuse its loss.
@@ -115,6 +123,9 @@ async fn take(world: &'static World, step: Step) {
         };
         kernel::timeout(Duration::from_millis(100), events).await;
     }
+    if world.setup.is_group() {
+        return group::act(world, step, dice).await;
+    }
     for _ in 1..step.times {
         act(world, step, dice).await;
         kernel::sleep(dice.micros(50, 10_000)).await;
@@ -122,7 +133,7 @@ async fn take(world: &'static World, step: Step) {
     act(world, step, dice).await;
 }
 
-async fn act(world: &'static World, step: Step, dice: &mut Dice) {
+pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
     let (machine, port) = (step.machine, world.some_port(step.machine, dice));
     match step.action {
         Action::Client => clients::mixed(world, step, dice).await,
@@ -166,7 +177,9 @@ async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Kill => _ = faults::crash(world, machine, Ending::Crash, step.length),
         Action::KillWhileForming => faults::kill_while_forming(world, step, dice).await,
         Action::PowerCut => _ = faults::crash(world, machine, Ending::PowerCut, step.length),
-        Action::LoseDisk => _ = faults::crash(world, machine, Ending::LostDisk, step.length),
+        Action::LoseDisk | Action::Replace => {
+            _ = faults::crash(world, machine, Ending::LostDisk, step.length)
+        }
         Action::FullDisk | Action::FailingDisk | Action::SlowDisk => faults::disk(world, step, dice).await,
         Action::Cut | Action::Delay => faults::network(world, step, dice).await,
         Action::Reset => faults::reset(world, step, dice),

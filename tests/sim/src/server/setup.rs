@@ -32,6 +32,8 @@ pub enum Shape {
     /// Processes that each have all slots. One is the master, and the others are its *followers*: replicas as a whole,
     /// by REPLICAOF on the ingress.
     Followed,
+    /// `cluster-layout replicated`.
+    Group,
 }
 
 /// What a run begins with. Stored scenarios lack a new field, so its default must leave a run as it was.
@@ -43,6 +45,9 @@ pub struct Setup {
     pub cores: usize,
     /// For each follower: its number of cores, and the machine that it follows.
     followers: Vec<(usize, usize)>,
+    /// The number of cores of each member of a group, and whether the last one is a witness.
+    members: Vec<usize>,
+    has_witness: bool,
     /// `synchronous-replication`.
     pub is_synchronous: bool,
     /// `synchronous-replication-cross-slot`.
@@ -117,7 +122,7 @@ impl Setup {
             () => dice.weighted(&shapes),
         };
         let (machines, cores) = match shape {
-            Shape::Single => (1, some_cores(dice)),
+            Shape::Single | Shape::Group => (1, some_cores(dice)),
             Shape::Pair => (2, dice.pick(&[1, 1, 2, 2, 2, 3])),
             Shape::Masters => (dice.between(2, 3), dice.between(1, 2)),
             Shape::Replicated if is_synchronous && dice.chance(25) => (3, 3),
@@ -159,6 +164,8 @@ impl Setup {
             machines,
             cores,
             followers,
+            members: Vec::new(),
+            has_witness: false,
             is_synchronous,
             allows_cross_slot: is_synchronous && dice.chance(40),
             databases: if dice.chance(15) { 2 } else { 1 },
@@ -179,6 +186,33 @@ impl Setup {
             seed: dice.seed(),
             tuning: tuning.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         }
+    }
+
+    pub fn draw_group(dice: &mut Dice, is_synchronous: bool) -> Setup {
+        let machines = if dice.chance(12) { 5 } else { 3 };
+        let base = Setup::draw(dice, !is_synchronous, is_synchronous);
+        Setup {
+            shape: Shape::Group,
+            machines,
+            followers: Vec::new(),
+            members: (0..machines).map(|_| dice.pick(&[1, 2, 2, 2, 3, 4])).collect(),
+            has_witness: dice.chance(20),
+            allows_cross_slot: false,
+            appendonly: dice.chance(75),
+            has_parallel_scripts: false,
+            node_timeout: Duration::from_secs(1),
+            fsync_delay: base.fsync_delay.min(Duration::from_millis(20)),
+            link_delay: base.link_delay / 2,
+            ..base
+        }
+    }
+
+    pub fn is_group(&self) -> bool {
+        self.shape == Shape::Group
+    }
+
+    pub fn is_witness(&self, machine: usize) -> bool {
+        self.has_witness && machine + 1 == self.machines
     }
 
     /// Whether the processes seem to waste memory, so that they defragment again and again.
@@ -213,7 +247,9 @@ impl Setup {
     /// The cores of a machine at its first start, and the machine that it follows then.
     pub fn first_start(&self, machine: usize) -> (usize, Option<usize>) {
         let follower = machine.checked_sub(1).and_then(|index| self.followers.get(index));
-        follower.map_or((self.cores, None), |(cores, master)| (*cores, Some(*master)))
+        follower.map_or((*self.members.get(machine).unwrap_or(&self.cores), None), |(cores, master)| {
+            (*cores, Some(*master))
+        })
     }
 
     /// Whether `busy-reply-threshold` is so high that no script of the workload is suspended.
@@ -257,6 +293,12 @@ impl Setup {
         );
         match self.shape {
             Shape::Single | Shape::Pair if machine == 0 => line += " --bootstrap yes",
+            Shape::Group => {
+                let is_witness = yes_or_no(self.is_witness(machine));
+                line +=
+                    &format!(" --cluster-layout replicated --cluster-witness {is_witness} --cluster-seeds");
+                line.extend((0..self.machines).map(|seed| format!(" {}", address(seed))));
+            }
             Shape::Followed if machine < self.machines => match follows {
                 Some(master) => line += &format!(" --replicaof {} {INGRESS_PORT}", address(master)),
                 None => line += " --bootstrap yes",
@@ -283,6 +325,9 @@ impl fmt::Display for Setup {
         writeln!(f, "shape {:?}, machines {}, cores {}", self.shape, self.machines, self.cores)?;
         for (index, (cores, master)) in self.followers.iter().enumerate() {
             writeln!(f, "machine {} follows machine {master}, cores {cores}", index + 1)?;
+        }
+        if self.is_group() {
+            writeln!(f, "cores of the members {:?}, witness {}", self.members, yes_or_no(self.has_witness))?;
         }
         writeln!(f, "delay of fsyncs {:?}, of links {:?}", self.fsync_delay, self.link_delay)?;
         if self.wastes_memory() {

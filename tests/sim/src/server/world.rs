@@ -9,6 +9,7 @@ use kernel::Host;
 use super::books::{Books, Stamp};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
+use super::group::Group;
 use super::history::{Handover, History};
 use super::machine::Machine;
 use super::setup::Setup;
@@ -22,6 +23,7 @@ pub struct World {
     pub clients: Host,
     pub books: RefCell<Books>,
     pub history: RefCell<History>,
+    pub group: Group,
     /// The core that the clients last found to own each slot.
     pub routes: RefCell<BTreeMap<u16, Node>>,
     /// The operator is moving a slot key by key, or changing the number of cores. These are done one at a time.
@@ -43,6 +45,7 @@ impl World {
             clients: Host::new("clients", Ipv4Addr::new(10, 0, 1, 1)),
             books: RefCell::new(Books::draw(&setup)),
             history: RefCell::default(),
+            group: Group::default(),
             routes: RefCell::default(),
             is_resharding: Cell::new(false),
             master: Cell::new(0),

@@ -1,0 +1,181 @@
+//! `cluster-layout replicated`: the ways into a group, and what it refuses. The simulator has the faults.
+
+use kit::{Client, Process, free_ports, ringmaster, standalone_peer, wait_until};
+
+use crate::one_server::expect;
+use crate::tls::TestAuthority;
+
+const LAYOUT: &str = "--cluster-layout replicated";
+
+struct Member {
+    process: Process,
+    ingress: u16,
+    /// The port from which its bus port is derived.
+    known_port: u16,
+}
+
+/// The first login sets the password, because the kit starts servers without one.
+fn login(port: u16) -> Client {
+    let mut client = Client::connect(port);
+    expect(&mut client, "CONFIG SET requirepass word;AUTH word", "+OK");
+    client
+}
+
+impl Member {
+    fn start(cores: u16, more: &str) -> Member {
+        let ingress = free_ports(1);
+        let line = format!(
+            "--ingress-port {ingress} --ingress-standalone yes --repl-diskless-sync-delay 0 \
+             --synchronous-replication yes --synchronous-replication-timeout 60000 {more}"
+        );
+        let process = ringmaster(cores, &Vec::from_iter(line.split_whitespace()));
+        let member = Member { known_port: process.port, process, ingress };
+        member.await_log("Ready to accept");
+        login(member.process.port);
+        member
+    }
+
+    #[track_caller]
+    fn order(&self, line: &str, wanted: &str) {
+        expect(&mut login(self.process.port), line, wanted);
+    }
+
+    #[track_caller]
+    fn expect(&self, lines: &str, wanted: &str) {
+        expect(&mut login(self.ingress), lines, wanted);
+    }
+
+    fn await_info(&self, wanted: &[&str]) {
+        wait_until(&format!("INFO has {wanted:?}"), || {
+            let info = login(self.process.port).line("INFO group replication").text();
+            wanted.iter().all(|part| info.contains(part))
+        });
+    }
+
+    fn await_log(&self, part: &str) {
+        wait_until(part, || self.process.log().contains(part));
+    }
+
+    fn await_lead(&self) {
+        self.await_info(&["group_role:master", "group_state:ok"]);
+    }
+
+    fn add(&self, other: &Member) {
+        self.order(&format!("GROUP ADD 127.0.0.1 {}", other.known_port), "+OK");
+    }
+}
+
+#[test]
+fn a_running_process_grows_into_a_group_and_survives_its_master() {
+    let mut first = Member::start(2, "--bootstrap yes");
+    let (second, mut witness) =
+        (Member::start(3, LAYOUT), Member::start(1, &format!("{LAYOUT} --cluster-witness yes")));
+    let mut client = login(first.ingress);
+    expect(
+        &mut client,
+        "FT.CREATE index SCHEMA tag TAG;HSET c tag red;SELECT 3;RPUSH a 1 2;GROUP CREATE",
+        "+OK",
+    );
+    first.add(&second);
+    first.await_log("two voters, so it cannot fail over");
+    first.add(&witness);
+    second.await_info(&["group_voters:3", "group_can_fail_over:1"]);
+    witness.await_info(&["group_voters:3", "group_can_fail_over:1"]);
+    witness.order("GROUP FAILOVER", "-ERR A witness");
+    expect(&mut client, "LMOVE a b LEFT LEFT", "1");
+
+    first.process.kill();
+    second.await_lead();
+    second.expect("SELECT 3;LMOVE a b LEFT LEFT;LRANGE b 0 -1", "*[2, 1]");
+    wait_until("the index is built", || {
+        login(second.ingress).line("FT.SEARCH index @tag:{red}").to_string().contains("red")
+    });
+
+    // Its command line still lacks the layout.
+    first.process.restart(&[]).unwrap();
+    first.await_info(&["group_role:replica", "group_synchronous_replication:ok", "group_can_fail_over:1"]);
+    second.await_info(&["group_can_fail_over:1"]);
+    second.process.terminate();
+    first.await_lead();
+    first.expect("SELECT 3;LLEN b", ":2");
+
+    witness.process.kill();
+    first.await_info(&["group_state:down", "No majority"]);
+    first.order("GET b", "-CLUSTERDOWN");
+    first.order("GROUP FAILOVER TAKEOVER", "+OK");
+    first.await_lead();
+    first.expect("SELECT 3;RPUSH b 3", ":3");
+}
+
+#[test]
+fn a_group_with_tls_follows_redis_across_a_failover() {
+    let (redis, paper) = (standalone_peer("REDIS_SERVER", &super::QUICK_SYNC), TestAuthority::new());
+    let [own, key, ca] = ["own.crt", "own.key", "ca.crt"].map(|name| paper.path(name));
+    let files = format!("tls-cert-file {own} tls-key-file {key} tls-ca-cert-file {ca}");
+    let (mut source, source_port) = (Client::connect(redis.port), free_ports(1));
+    expect(&mut source, &format!("SET a 1;CONFIG SET {files} tls-port {source_port}"), "+OK");
+    let [first, second] = [format!("--replicaof 127.0.0.1 {source_port}"), String::new()].map(|more| {
+        let (port, files) = (free_ports(3), format!(" {files}").replace(" tls-", " --tls-"));
+        let links = format!(
+            "--tls-port {port} --ingress-tls-port {} --tls-cluster yes --tls-replication yes",
+            port + 2
+        );
+        Member { known_port: port, ..Member::start(2, &format!("{LAYOUT} {files} {links} {more}")) }
+    });
+    first.await_lead();
+    first.add(&second);
+    second.await_info(&["group_voters:2", "ready=1"]);
+    second.order("GROUP FAILOVER", "+OK");
+    second.await_lead();
+    expect(&mut source, "INCR a", ":2");
+    wait_until("the new master follows", || login(second.ingress).line("GET a").text() == "2");
+    second.expect("INCR a", "-READONLY");
+    second.expect("REPLICAOF NO ONE;INCR a", ":3");
+    second.await_info(&["group_synchronous_replication:ok"]);
+    second.expect(&format!("REPLICAOF 127.0.0.1 {source_port}"), "-ERR REPLICAOF would overwrite");
+
+    let id = login(first.process.port).info_in("group", "group_myid");
+    first.order(&format!("GROUP REMOVE {id}"), "-ERR This command must be sent to the master");
+    second.order(&format!("GROUP REMOVE {id}"), "+OK");
+    second.await_info(&["group_voters:1"]);
+    drop(first);
+    second.expect("INCR a", ":4");
+}
+
+#[test]
+fn processes_with_another_layout_or_their_own_data_are_refused() {
+    let [mut one, mut other] = ["one", "other"].map(|value| {
+        let member = Member::start(1, "--bootstrap yes");
+        member.expect(&format!("SET a {value};SAVE"), "+OK");
+        member
+    });
+    let seeds = format!(
+        "{LAYOUT} --cluster-node-timeout 1000 --cluster-seeds 127.0.0.1:{} 127.0.0.1:{}",
+        one.known_port, other.known_port
+    );
+    let restart = |member: &mut Member| {
+        member.process.kill();
+        member.process.restart(&Vec::from_iter(seeds.split(' '))).unwrap();
+    };
+    restart(&mut one);
+    one.await_info(&["group_state:forming", "it has cluster-layout sharded"]);
+    other.await_log("it has cluster-layout replicated");
+    restart(&mut other);
+    other.await_info(&["group_state:forming", "both have data"]);
+    one.order("GROUP CREATE", "+OK");
+    other.await_info(&["group_state:forming", "this process has data of its own"]);
+    other.order("GROUP CREATE", "+OK");
+    for (member, value) in [(&one, "one"), (&other, "other")] {
+        member.await_info(&["group_state:ok", "group_members:1", "another group"]);
+        member.expect("GET a", value);
+    }
+    one.order("CLUSTER RESET", "-ERR This command is not allowed");
+    one.expect("FAILOVER", "-ERR This command is not allowed");
+}
+
+#[test]
+fn the_server_says_that_replicaof_is_not_synchronous() {
+    let master = Member::start(1, "--bootstrap yes");
+    let replica = Member::start(1, &format!("--masterauth word --replicaof 127.0.0.1 {}", master.ingress));
+    [&master, &replica].iter().for_each(|member| member.await_log("a failover by Sentinel can lose"));
+}

@@ -1,0 +1,255 @@
+//! A run with `cluster-layout replicated`. It shares the machines and the faults with the others. Its clients and checks are
+//! its own, because a group promises more: see `ledger`.
+
+mod ledger;
+pub mod plan;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use self::ledger::{KEYS, Transaction};
+use super::checks::{HEALS, REPLICAS_EQUAL, Unmet};
+use super::connection::{Connection, Node};
+use super::dice::Dice;
+use super::history::Ending;
+use super::machine::Restart;
+use super::plan::{Action, Step};
+use super::rest::{answer, eventually};
+use super::tally::{NO_MEMBER_SURVIVES, NOT_REPLICATED};
+use super::world::World;
+use super::{faults, play};
+
+/// How many pipelines a client sends in its time, at most.
+const ROUNDS: u32 = 16;
+
+/// What the tasks of such a run share.
+#[derive(Default)]
+pub struct Group {
+    transactions: RefCell<Vec<Transaction>>,
+    /// The machines that have lost their memory and not caught up since, and those whose files lack writes too.
+    restarted: RefCell<BTreeSet<usize>>,
+    damaged: RefCell<BTreeSet<usize>>,
+    /// The tick at which the last in-sync copy was lost.
+    loss: Cell<Option<u64>>,
+    /// The machine that is about to be replaced by an empty one.
+    replaces: Cell<Option<usize>>,
+}
+
+fn state_file(world: &World, machine: usize) -> String {
+    String::from_utf8(world.machines[machine].host.read_file("/data/group.conf").unwrap_or_default())
+        .unwrap_or_default()
+}
+
+fn own_id(file: &str) -> Option<&str> {
+    file.lines().find(|line| line.contains("myself"))?.split(' ').next()
+}
+
+/// The machines in the newest in-sync set that any file has, beginning with the master.
+fn in_sync(world: &World) -> Vec<usize> {
+    let files = Vec::from_iter((0..world.setup.machines).map(|machine| state_file(world, machine)));
+    let sets = files.iter().filter_map(|file| file.split_once("inSyncSets ")?.1.split('/').next());
+    let sets = sets.map(|set| Vec::from_iter(set.split([':', '+'])));
+    let newest = sets.max_by_key(|words| [1, 2].map(|at| words[at].parse::<u64>().ok())).unwrap_or_default();
+    newest.iter().filter_map(|id| files.iter().position(|file| own_id(file) == Some(id))).collect()
+}
+
+/// Called when a process has ended, and its machine has lost what it is to lose.
+pub fn note_end(world: &'static World, machine: usize, how: Ending) {
+    if world.setup.is_witness(machine) && how != Ending::LostDisk {
+        return;
+    }
+    let (Group { restarted, damaged, loss, .. }, setup) = (&world.group, &world.setup);
+    if how == Ending::LostDisk && world.group.replaces.get() == Some(machine) {
+        world.group.replaces.set(None);
+        world.machines[machine].host.lose_files(|path| !path.ends_with("group.conf.lock"));
+    } else if setup.appendonly && setup.syncs_always && how != Ending::LostDisk {
+        return;
+    }
+    restarted.borrow_mut().insert(machine);
+    if !setup.appendonly || matches!(how, Ending::PowerCut | Ending::LostDisk) {
+        damaged.borrow_mut().insert(machine);
+    }
+    if in_sync(world).iter().all(|member| restarted.borrow().contains(member)) && !damaged.borrow().is_empty()
+    {
+        kernel::note("no in-sync copy is certain to be whole");
+        loss.set(Some(world.stamp().tick));
+    }
+    kernel::spawn(watch_recovery(world, machine));
+}
+
+async fn watch_recovery(world: &'static World, machine: usize) {
+    while world.group.restarted.borrow().contains(&machine)
+        && world.setup.is_synchronous
+        && !world.setup.is_witness(machine)
+    {
+        kernel::sleep(Duration::from_millis(200)).await;
+        let info = world.ask(Node::core(machine, 0), "INFO group").await;
+        if info.is_some_and(|info| info.field("group_synchronous_replication") == "ok")
+            && world.machines[machine].running().is_some()
+        {
+            world.group.restarted.borrow_mut().remove(&machine);
+            world.group.damaged.borrow_mut().remove(&machine);
+        }
+    }
+}
+
+/// Takes a step, whose machine counts from the master.
+pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
+    let machine = (in_sync(world).first().unwrap_or(&0) + step.machine) % world.setup.machines;
+    let (step, first) = (Step { machine, ..step }, Node::core(machine, 0));
+    match step.action {
+        Action::Client | Action::Onlookers | Action::SlowScript => client(world, step, dice).await,
+        Action::Failover => {
+            _ = world.order(Node::core(dice.below(world.setup.machines), 0), "GROUP FAILOVER").await
+        }
+        Action::Resync => {
+            world.order(Node::ingress(machine), "DEBUG CHANGE-REPL-ID").await;
+            world.order(Node::ingress(machine), "CLIENT KILL TYPE replica").await;
+        }
+        Action::Rewrite => _ = world.order(first, "BGREWRITEAOF").await,
+        Action::Shutdown => {
+            world.machines[machine].expect_end(Restart::after(Ending::Shutdown, step.length));
+            world.machines[machine].running().inspect(|process| process.signal(kernel::Signal::Term));
+        }
+        Action::MoveSlots => {
+            let slot = base::key_slot(format!("list{}", dice.below(KEYS)).as_bytes());
+            let Some(target) = world.ask(dice.pick(&world.cores_of(machine)), "CLUSTER MYID").await else {
+                return;
+            };
+            for core in world.cores_of(machine) {
+                world
+                    .order(
+                        core,
+                        format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slot} {slot} NODE {}", target.text()),
+                    )
+                    .await;
+            }
+        }
+        Action::Replace => {
+            world.group.replaces.set(Some(machine));
+            faults::crash(world, machine, Ending::LostDisk, step.length);
+        }
+        _ => play::act(world, step, dice).await,
+    }
+}
+
+/// A plain client, which keeps to the address of one machine.
+async fn client(world: &'static World, step: Step, dice: &mut Dice) {
+    let (end, mut connection) = (kernel::now() + step.length, None);
+    while kernel::now() < end {
+        if connection.is_none() {
+            connection = Connection::open(world, Node::ingress(step.machine), 0).await;
+        }
+        if let Some(open) = &mut connection
+            && pipeline(world, open, step, dice).await.is_none()
+        {
+            connection = None;
+        }
+        kernel::sleep(step.length * dice.between(50, 200) as u32 / 100 / ROUNDS).await;
+    }
+}
+
+async fn pipeline(
+    world: &'static World,
+    connection: &mut Connection,
+    step: Step,
+    dice: &mut Dice,
+) -> Option<()> {
+    let mut requests = Vec::new();
+    for _ in 0..dice.pick(&[1, 1, 1, 3]) {
+        let write_percent = if step.action == Action::Onlookers { 0 } else { dice.pick(&[0, 60, 100]) };
+        let compute = match step.action {
+            Action::SlowScript => Some(dice.micros(1000, 20_000)),
+            _ => dice.chance(25).then_some(Duration::ZERO),
+        };
+        let (all, one) = (
+            &mut *world.group.transactions.borrow_mut(),
+            Transaction::draw(dice, write_percent, world.stamp().tick),
+        );
+        requests.push((all.len(), one.commands(all.len(), compute)));
+        all.push(one);
+    }
+    connection.send(requests.iter().flat_map(|(_, commands)| commands));
+    for (number, commands) in requests {
+        let mut reply = None;
+        for command in &commands {
+            reply = Some(connection.read(command).await?);
+        }
+        world.group.transactions.borrow_mut()[number].reply = Some((world.stamp().tick, reply?));
+    }
+    Some(())
+}
+
+/// The master, if all members agree on it, vote, and could take over.
+pub async fn healed(world: &'static World) -> Result<usize, Unmet> {
+    let (count, mut masters, mut epochs) = (world.setup.machines, Vec::new(), BTreeSet::new());
+    let replicas = (0..count).filter(|machine| !world.setup.is_witness(*machine)).count() - 1;
+    for machine in 0..count {
+        let info = answer(world, Node::core(machine, 0), "INFO group").await?;
+        let is_master = info.field("group_role") == "master";
+        let has_all =
+            ["group_voters", "group_reachable_voters"].iter().all(|name| info.number(name) == count as i64);
+        if info.field("group_state") != "ok"
+            || !has_all
+            || is_master && info.text().matches("ready=1").count() != replicas
+        {
+            return Err((HEALS, format!("machine {machine} reports {}", info.text().replace("\r\n", " "))));
+        }
+        masters.extend(is_master.then_some(machine));
+        epochs.insert(info.number("group_epoch"));
+    }
+    match masters[..] {
+        [master] if epochs.len() == 1 => Ok(master),
+        _ => Err((HEALS, format!("the masters are {masters:?}, with the epochs {epochs:?}"))),
+    }
+}
+
+/// The lists of a member.
+async fn lists(world: &'static World, machine: usize) -> Option<Vec<Vec<usize>>> {
+    let (mut connection, mut lists) = (Connection::open(world, Node::ingress(machine), 0).await?, Vec::new());
+    connection.call("READONLY").await?;
+    for key in 0..KEYS {
+        let list =
+            connection.call(format!("LRANGE list{key} 0 -1")).await.filter(|list| list.error().is_none())?;
+        lists.push(list.items().iter().filter_map(|item| item.text().parse().ok()).collect());
+    }
+    Some(lists)
+}
+
+/// The checks after the last step.
+pub async fn check(world: &'static World) {
+    let began = kernel::now();
+    let lists = eventually(async || {
+        // If the master is gone for good and no copy is certain, the manual leaves the choice to the operator.
+        let has_no_master = || {
+            (0..world.setup.machines).all(|machine| {
+                !state_file(world, machine)
+                    .lines()
+                    .any(|line| line.contains("myself") && line.contains("0-16383"))
+            })
+        };
+        if world.group.loss.get().is_some()
+            && kernel::now() > began + 5 * world.setup.node_timeout
+            && has_no_master()
+        {
+            let is_replica = |machine: &usize| state_file(world, *machine).contains("myself,slave");
+            for machine in (0..world.setup.machines).filter(is_replica).take(1) {
+                world.order(Node::core(machine, 0), "GROUP FAILOVER FORCE").await;
+            }
+        }
+        let of_master = lists(world, healed(world).await?).await;
+        for machine in (0..world.setup.machines).filter(|machine| !world.setup.is_witness(*machine)) {
+            if lists(world, machine).await != of_master {
+                return Err((REPLICAS_EQUAL, format!("machine {machine} differs from the master")));
+            }
+        }
+        of_master.ok_or((HEALS, "no member can be read".to_owned()))
+    })
+    .await;
+    let loss = match world.setup.is_synchronous {
+        true => world.group.loss.get().map(|tick| (tick, NO_MEMBER_SURVIVES)),
+        false => Some((u64::MAX, NOT_REPLICATED)),
+    };
+    ledger::check(&world.group.transactions.borrow(), &lists, loss);
+}
