@@ -25,6 +25,7 @@ mod handover;
 mod hotkeys;
 mod ingress;
 mod ingress_scripts;
+mod large_key_saves;
 mod large_values;
 mod listeners;
 mod machines;

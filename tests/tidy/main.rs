@@ -16,7 +16,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("node/base", &[]),
     ("node/resp", &["base"]),
     ("node/aof", &["resp"]),
-    ("node/json", &[]),
+    ("node/json", &["base"]),
     ("node/store", &["base", "resp", "json"]),
     ("node/search", &["base", "resp", "json", "store"]),
     ("node/cluster", &["base"]),

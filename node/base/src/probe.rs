@@ -191,8 +191,16 @@ marks! {
     // Snapshots and RDB files
     /// A snapshot writes a key out of order, because the key is about to change.
     SnapshotSavesOldValue,
-    /// A snapshot completes a value at once of which it has written a part.
-    SnapshotCompletesRecord,
+    /// A snapshot freezes a large value that is about to change, and writes it later.
+    SnapshotFreezesOldValue,
+    /// A part of a value is copied, because it changes while a copy of the value shares it.
+    SharedPartIsCopied,
+    /// An element of a hash, set or sorted set is removed or replaced while a frozen copy has it.
+    FrozenTableKeepsItem,
+    /// Such a value is deleted before its frozen copy.
+    FrozenTableOutlivesKey,
+    /// A string changes in place while it has a frozen copy.
+    FrozenStringKeepsPages,
     /// The keys of a slot are removed or replaced during a snapshot.
     SlotLeavesDuringSnapshot,
     /// All keys are deleted during a snapshot.
@@ -297,8 +305,8 @@ marks! {
     DoubtfulMasterKeepsSlots,
     /// An export finds that a key is gone.
     ExportSendsDeletion,
-    /// Writes to a key wait while an export encodes it in slices.
-    ExportHoldsKey,
+    /// An export freezes a key to send it in slices.
+    ExportFreezesKey,
     /// Keys have changed since they were sent for the copy that the target saves.
     ExportCatchesUpEarly,
     /// An export holds writes, so that the copy which its target saves is of one moment.

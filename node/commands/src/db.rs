@@ -3,6 +3,8 @@
 //! The keyspace below handles none of these. Here an expired key is deleted at the first lookup, a wrong type is an
 //! error, and a read marks the key as used. Handlers pass neither a slot nor a database.
 
+use std::ops::Range;
+
 use base::Slot;
 use store::{
     Databases, DbIndex, Entry, EntryMut, EntryRef, KeyLookup, LazyFreeQueue, StrRef, Type, Value, ValueType,
@@ -252,12 +254,18 @@ impl<'a> Db<'a> {
         Ok(new)
     }
 
-    /// Extends the string at `key` with zeros to `len` bytes and edits it in place. `None` if the key does not exist;
-    /// it must be a string.
-    pub fn edit_string<R>(&mut self, key: &[u8], len: usize, edit: impl FnOnce(&mut [u8]) -> R) -> Option<R> {
+    /// Extends the string at `key` with zeros to `len` bytes and edits its `changed` bytes in place. `None` if the key
+    /// does not exist; it must be a string.
+    pub fn edit_string<R>(
+        &mut self,
+        key: &[u8],
+        len: usize,
+        changed: impl IntoIterator<Item = Range<usize>>,
+        edit: impl FnOnce(&mut [u8]) -> R,
+    ) -> Option<R> {
         let (now_ms, lfu) = (self.now_ms, self.lfu);
         let mut entry = self.find_live(key)?;
-        let result = entry.edit_bytes(len, edit);
+        let result = entry.edit_bytes(len, changed, edit);
         entry.set_clock(fresh_clock(now_ms, lfu));
         Some(result)
     }

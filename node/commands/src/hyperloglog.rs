@@ -67,7 +67,7 @@ fn add_in_place(ctx: &mut Ctx<'_>, key: &[u8], elements: &[&[u8]]) -> Result<boo
         }
         Ok(is_changed)
     };
-    ctx.db.edit_string(key, hll::DENSE_LEN, add_all).unwrap_or(Ok(false))
+    ctx.db.edit_string(key, hll::DENSE_LEN, Some(0..hll::DENSE_LEN), add_all).unwrap_or(Ok(false))
 }
 
 /// Adds elements to a sparse or new HyperLogLog. Returns whether it changed.
@@ -102,7 +102,7 @@ pub(crate) fn pfcount(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         Some(count) => count,
         None => {
             let (count, len) = (hll::estimate(&value)?, value.len());
-            ctx.db.edit_string(key, len, |value| hll::store_count(value, count));
+            ctx.db.edit_string(key, len, Some(0..len), |value| hll::store_count(value, count));
             // The cached count is part of the value, so computing it is a write.
             ctx.db.effects.modified(key);
             count

@@ -5,11 +5,12 @@
 //! list of its children, so that a change of one child does not cost the time of all.
 //!
 //! - `parse`: makes the compact text. `text` finds its parts again.
-//! - `node`: the stored form, and changes. [`Value`] reads both forms.
+//! - `node`: the stored form, and changes. [`Value`] reads both forms. `names` finds the children of an object.
 //! - `number`, `write`: numbers, and text with indentation or in parts.
 //! - [`path`]: finds values. `budget` limits what that may cost.
 
 mod budget;
+mod names;
 mod node;
 mod number;
 mod parse;

@@ -1,13 +1,12 @@
 //! The stored form of a value, and changes to it.
 
-use std::collections::VecDeque;
 use std::ops::{AddAssign, Range, SubAssign};
 
+use base::shared::{Shared, SharedVec, samples};
 use compact_str::{CompactString, ToCompactString};
-use foldhash::fast::RandomState;
-use indexmap::IndexSet;
 use smallvec::SmallVec;
 
+use crate::names::Names;
 use crate::text::Parts;
 use crate::{Error, Kind, Number, Value, parse};
 
@@ -17,22 +16,24 @@ const PACKED_MAX: usize = if cfg!(test) { 24 } else { 4096 };
 /// Where a value is in a document: its index among its siblings, after those of its ancestors.
 pub type Place = SmallVec<[u32; 6]>;
 
-/// A JSON value.
+/// A JSON value. A clone shares its large parts until they change.
 #[derive(Clone)]
 pub struct Node(pub(crate) Form);
 
 #[derive(Clone)]
 pub(crate) enum Form {
     Text(CompactString),
-    Open(Box<Container>),
+    /// A string of more than [`PACKED_MAX`] bytes.
+    Long(Shared<String>),
+    Open(Shared<Container>),
 }
 
 /// An array or an object, as a list of its children.
 #[derive(Clone)]
 pub struct Container {
     /// The quoted names of the children of an object.
-    pub(crate) names: Option<IndexSet<CompactString, RandomState>>,
-    pub(crate) values: VecDeque<Node>,
+    pub(crate) names: Option<Names>,
+    pub(crate) values: SharedVec<Node>,
     /// Of all children, each with its name and a comma.
     size: Size,
 }
@@ -91,16 +92,18 @@ impl Node {
     }
 
     pub(crate) fn of_compact(text: &str) -> Node {
-        match text.len() > PACKED_MAX && text.starts_with(['[', '{']) {
-            true => Node(Form::Open(Box::new(Container::of_compact(text)))),
-            false => Node(Form::Text(text.into())),
-        }
+        Node(match text.len() {
+            ..=PACKED_MAX => Form::Text(text.into()),
+            _ if text.starts_with(['[', '{']) => Form::Open(Shared::new(Container::of_compact(text))),
+            _ => Form::Long(Shared::new(text.into())),
+        })
     }
 
     /// For reading.
     pub fn value(&self) -> Value<'_> {
         match &self.0 {
             Form::Text(text) => Value::Text(text),
+            Form::Long(text) => Value::Text(text),
             Form::Open(container) => Value::Open(container),
         }
     }
@@ -147,7 +150,7 @@ impl Node {
     pub fn open(&mut self) -> &mut Container {
         if let Form::Text(text) = &self.0 {
             assert!(text.starts_with(['[', '{']), "only arrays and objects have children");
-            self.0 = Form::Open(Box::new(Container::of_compact(text)));
+            self.0 = Form::Open(Shared::new(Container::of_compact(text)));
         }
         let Form::Open(container) = &mut self.0 else { unreachable!("it was just opened") };
         container
@@ -161,9 +164,14 @@ impl Node {
 
     /// Appends a string to this one.
     pub fn append_string(&mut self, string: Value<'_>) {
-        if let (Form::Text(text), Value::Text(more)) = (&mut self.0, string) {
-            text.pop();
-            text.push_str(&more[1..]);
+        let Value::Text(more) = string else { return };
+        match &mut self.0 {
+            Form::Text(text) => *self = Node::of_compact(&[&text[..text.len() - 1], &more[1..]].concat()),
+            Form::Long(text) => {
+                text.pop();
+                text.push_str(&more[1..]);
+            }
+            Form::Open(_) => {}
         }
     }
 
@@ -204,14 +212,33 @@ impl Node {
         let Form::Open(container) = &mut self.0 else { return true };
         let mut freed = 0;
         while freed < count {
-            let Some(last) = container.values.back_mut() else { return true };
+            let Some(at) = container.count().checked_sub(1).filter(|_| !container.is_shared()) else {
+                return true;
+            };
+            let last = &mut container.values[at];
             if last.parts() > count && !last.drain(count) {
                 return false;
             }
-            freed += container.values.pop_back().map_or(0, |last| last.parts());
-            container.names.as_mut().map(IndexSet::pop);
+            freed += container.values.pop().map_or(0, |last| last.parts());
+            container.names.iter_mut().for_each(|names| names.swap_remove(at));
         }
         false
+    }
+
+    /// The fraction of the value that no clone shares, estimated from about `count` samples.
+    pub fn unshared_fraction(&self, count: usize) -> f64 {
+        let values = match &self.0 {
+            Form::Long(text) if text.is_shared() => return 0.0,
+            Form::Open(container) if container.is_shared() => return 0.0,
+            Form::Open(container) if container.count() > 0 => &container.values,
+            _ => return 1.0,
+        };
+        let weights = || samples(values.len(), count).map(|at| (at, values[at].value().text_len()));
+        let total: usize = weights().map(|(_, len)| len).sum();
+        let own = weights().filter(|(at, _)| !values.is_shared(*at));
+        own.map(|(at, len)| len as f64 * values[at].unshared_fraction((count * len / total).max(1)))
+            .sum::<f64>()
+            / total as f64
     }
 
     /// Gives new memory to the texts that `wants` asks for, in some children from the index `from` on. Returns the next
@@ -222,19 +249,23 @@ impl Node {
             Form::Text(text) if text.is_heap_allocated() && wants(text.as_bytes()) => {
                 *text = text.as_str().into()
             }
-            Form::Text(_) => {}
-            Form::Open(container) => {
+            Form::Long(text) if !text.is_shared() && wants(text.as_bytes()) => {
+                *text = Shared::new(text.as_str().into())
+            }
+            Form::Open(container) if !container.is_shared() => {
                 let mut parts = 0;
-                for (at, child) in container.values.iter_mut().enumerate().skip(from) {
+                for at in from..container.count() {
                     if parts >= PARTS_AT_ONCE {
                         return at;
                     }
-                    parts += child.parts();
-                    if child.parts() <= PARTS_AT_ONCE {
-                        child.relocate(0, wants);
+                    let own = container.values[at].parts();
+                    parts += own;
+                    if own <= PARTS_AT_ONCE && !container.values.is_shared(at) {
+                        container.values[at].relocate(0, wants);
                     }
                 }
             }
+            _ => {}
         }
         0
     }
@@ -252,13 +283,13 @@ fn with_child(text: &str, at: usize, change: impl FnOnce(&mut Node)) -> Node {
     }
     let mut container = Container::of_compact(text);
     container.change(at, |old| *old = child);
-    Node(Form::Open(Box::new(container)))
+    Node(Form::Open(Shared::new(container)))
 }
 
 impl Container {
     fn of_compact(text: &str) -> Container {
-        let names = text.starts_with('{').then(IndexSet::default);
-        let mut container = Container { names, values: VecDeque::new(), size: Size::default() };
+        let names = text.starts_with('{').then(Names::new);
+        let mut container = Container { names, values: SharedVec::default(), size: Size::default() };
         Parts::of(text).for_each(|(name, value)| _ = container.add_member(name, Node::of_compact(value)));
         if text.len() > PACKED_MAX {
             container.values.shrink_to_fit();
@@ -277,11 +308,11 @@ impl Container {
 
     /// The quoted name of a child; empty in an array.
     pub(crate) fn name(&self, at: usize) -> &str {
-        self.names.as_ref().map_or("", |names| &names[at])
+        self.names.as_ref().map_or("", |names| names.get(at))
     }
 
     pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
-        self.names.as_ref()?.get_index_of(name)
+        self.names.as_ref()?.index_of(name)
     }
 
     fn size_of(&self, at: usize) -> Size {
@@ -302,30 +333,27 @@ impl Container {
 
     /// Adds a child whose quoted name is new, and returns its index.
     pub fn add_member(&mut self, name: &str, value: Node) -> usize {
-        let (at, is_new) = (self.count(), self.names.as_mut().is_none_or(|names| names.insert(name.into())));
-        assert!(is_new, "an object has each name once");
-        self.values.push_back(value);
+        let at = self.count();
+        self.names.iter_mut().for_each(|names| names.push(name));
+        self.values.push(value);
         self.size += self.size_of(at);
         at
     }
 
     /// Inserts elements into an array, before the index `at`.
     pub fn insert(&mut self, at: usize, elements: &[Node]) {
-        let later = self.count() - at;
-        self.values.rotate_right(later);
-        self.values.extend(elements.iter().cloned());
-        self.values.rotate_left(later);
-        (at..at + elements.len()).for_each(|at| self.size += self.size_of(at));
+        for (at, element) in (at..).zip(elements) {
+            self.values.insert(at, element.clone());
+            self.size += self.size_of(at);
+        }
     }
 
     /// Removes a child. In an object the last one takes its place, as in Redis.
     pub fn remove(&mut self, at: usize) -> Node {
         self.size -= self.size_of(at);
-        let removed = match &mut self.names {
-            Some(names) => names.swap_remove_index(at).and(self.values.swap_remove_back(at)),
-            None => self.values.remove(at),
-        };
-        removed.expect("its size was just read")
+        let Some(names) = &mut self.names else { return self.values.remove(at) };
+        names.swap_remove(at);
+        self.values.swap_remove(at)
     }
 
     /// Removes the children at these indexes, which ascend.
@@ -334,15 +362,12 @@ impl Container {
             return indexes.iter().rev().for_each(|at| drop(self.remove(*at)));
         }
         indexes.iter().for_each(|at| self.size -= self.size_of(*at));
-        let mut next = 0..;
-        self.values.retain(|_| next.next().is_some_and(|at| indexes.binary_search(&at).is_err()));
+        self.values.retain(|at| indexes.binary_search(&at).is_err());
     }
 
     /// Removes the elements of an array that are outside `kept`.
     pub fn trim(&mut self, kept: Range<usize>) {
-        (0..kept.start).chain(kept.end..self.count()).for_each(|at| self.size -= self.size_of(at));
-        self.values.truncate(kept.end);
-        self.values.drain(..kept.start);
-        self.values.shrink_to(2 * kept.len());
+        (kept.end..self.count()).rev().for_each(|at| drop(self.remove(at)));
+        (0..kept.start).for_each(|_| drop(self.remove(0)));
     }
 }

@@ -78,7 +78,8 @@ impl Layout<'_> {
     }
 }
 
-/// How much of the compact text of a value is written: for each open array or object, the index of its next child.
+/// How much of the compact text of a value is written: for each open array or object, the index of its next child. Then
+/// the offset in that child, if its text is cut.
 #[derive(Default)]
 pub struct TextCursor(Vec<usize>);
 
@@ -90,8 +91,13 @@ impl TextCursor {
 
     fn write_below(&mut self, value: Value<'_>, depth: usize, end: usize, out: &mut String) -> bool {
         let Value::Open(container) = value else {
-            out.push_str(&value.text());
-            return true;
+            let text = value.text();
+            let from = if self.0.len() > depth { self.0.remove(depth) } else { 0 };
+            let wanted = from.saturating_add(end.saturating_sub(out.len()));
+            let to = (wanted..text.len()).find(|at| text.is_char_boundary(*at));
+            out.push_str(&text[from..to.unwrap_or(text.len())]);
+            self.0.extend(to);
+            return to.is_none();
         };
         if self.0.len() == depth {
             self.0.push(0);

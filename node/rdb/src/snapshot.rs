@@ -11,23 +11,23 @@
 //! fills the next portion. But old values are added whenever clients write. [`SnapshotOps::backlog`] returns the
 //! number of waiting bytes.
 //!
-//! A large value is written in several steps. While such a record is *open*, its value must not change at
-//! all. `before_change` completes it. The same is necessary before expired keys and fields are removed, even by
-//! a read; see [`SnapshotOps::before_read`].
+//! A large value is written in several steps, from a [`Frozen`] copy. Its record is *open* meanwhile. `before_change`
+//! only freezes such a value, and its record is the next to be opened.
 //!
 //! The databases are written one after another. An old value of another database is preceded by its number.
 //!
 //! Each key of a slot is visited exactly once, even if the table grows or shrinks meanwhile; see
 //! [`Table::walk`](store::table::Table::walk).
 
+use std::cell::Cell;
 use std::cmp::Reverse;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 
 use base::Slot;
 use base::probe::{self, Mark};
 use store::table::walk_place;
-use store::types::{Hash, Limits, Set};
-use store::{Databases, DbIndex, EntryRef, KeyspaceId, SlotSet};
+use store::types::{Limits, Set};
+use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet};
 
 use crate::crc64;
 use crate::writer::Writer;
@@ -72,7 +72,7 @@ pub trait SnapshotOps {
 
     /// Tries to reach a point at which records of another snapshot may follow: completes the open record, and moves the
     /// waiting bytes to `out`, but only about `max`. Returns whether it got there. The next record then names its database.
-    fn reach_boundary(&mut self, keys: &Databases, max: usize, out: &mut Vec<u8>) -> bool;
+    fn reach_boundary(&mut self, max: usize, out: &mut Vec<u8>) -> bool;
 
     /// Whether everything is written and taken.
     fn is_done(&self) -> bool;
@@ -83,26 +83,25 @@ pub trait SnapshotOps {
     /// Number of keys written so far, and number of keys at the start.
     fn progress(&self) -> (u64, u64);
 
-    /// Must be called before `key` is modified, created or removed.
+    /// Must be called before `key` is modified, created or removed. Otherwise the snapshot may omit a removed key,
+    /// which is allowed if it has expired or was evicted.
     fn before_change(&mut self, keys: &Databases, slot: Slot, key: &[u8]);
 
-    /// Must be called before a command reads keys of `slot` (`None`: of any slot) at `now_ms`, because
-    /// reading removes expired keys and fields.
-    fn before_read(&mut self, keys: &Databases, slot: Option<Slot>, now_ms: u64);
+    /// Hands over the frozen values that are written.
+    fn release(&mut self, garbage: &mut LazyFreeQueue);
 
-    /// Must be called with an entry that was removed because it expired or was evicted. The snapshot may omit
-    /// such a key but must not contain an incomplete record.
-    fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>);
+    /// Ends the snapshot, complete or not, and hands over all its frozen values.
+    fn end(self: Box<Self>, garbage: &mut LazyFreeQueue);
 
-    /// Writes the remaining keys of `slot` immediately.
+    /// Writes or freezes the remaining keys of `slot` immediately.
     fn write_slot(&mut self, keys: &Databases, slot: Slot);
 
     /// Must be called before all keys of `slot` are replaced or removed at once. The snapshot omits those
     /// that are not written yet.
-    fn skip_slot(&mut self, keys: &Databases, slot: Slot);
+    fn skip_slot(&mut self, slot: Slot);
 
     /// Like [`SnapshotOps::skip_slot`], for all slots.
-    fn skip_all(&mut self, keys: &Databases);
+    fn skip_all(&mut self);
 }
 
 /// A snapshot in progress. See the module documentation.
@@ -111,7 +110,11 @@ pub struct Snapshot<F: Format> {
     /// The databases that are not complete. The last one is being written.
     parts: Vec<Part>,
     /// Its current slot.
-    walk: Option<Walk<F::Progress>>,
+    walk: Option<Walk>,
+    /// The value of the record that is partly written.
+    open: Option<(Frozen, F::Progress)>,
+    waiting: Waiting,
+    written: Vec<Frozen>,
     /// The database of the last record, if the reader knows it.
     selected: Option<DbIndex>,
     noted_limits: Limits,
@@ -144,14 +147,40 @@ enum Stage {
     Sealed,
 }
 
-struct Walk<P> {
+struct Walk {
     slot: Slot,
     /// Keys below this position are written or in `todo`. `None` means all keys.
     next: Option<u64>,
     /// The next keys to write, in reverse order.
     todo: Vec<Box<[u8]>>,
-    /// The progress of the last key in `todo`, if it is partly written.
-    open: Option<P>,
+}
+
+/// The large values that were frozen before their turn.
+#[derive(Default)]
+struct Waiting {
+    /// Each with the last estimate of its unshared bytes.
+    values: VecDeque<(DbIndex, Frozen, Cell<usize>)>,
+    /// The sum of the estimates.
+    bytes: Cell<usize>,
+    estimates: Cell<usize>,
+}
+
+impl Waiting {
+    fn pop(&mut self) -> Option<(DbIndex, Frozen)> {
+        let (db, value, bytes) = self.values.pop_front()?;
+        *self.bytes.get_mut() -= bytes.get();
+        Some((db, value))
+    }
+
+    /// Eviction asks for this before every write, so each call looks at only one of the values again.
+    fn unshared_bytes(&self) -> usize {
+        let turn = self.estimates.replace(self.estimates.get() + 1);
+        if let Some((_, value, bytes)) = turn.checked_rem(self.values.len()).map(|at| &self.values[at]) {
+            let others = self.bytes.get() - bytes.replace(value.unshared_bytes());
+            self.bytes.set(others + bytes.get());
+        }
+        self.bytes.get()
+    }
 }
 
 /// Maximum number of recorded keys per slot to store in a listpack, which needs little memory.
@@ -183,6 +212,9 @@ impl<F: Format> Snapshot<F> {
             format,
             parts,
             walk: None,
+            open: None,
+            waiting: Waiting::default(),
+            written: Vec::new(),
             selected: Some(0),
             noted_limits,
             out,
@@ -198,12 +230,19 @@ impl<F: Format> Snapshot<F> {
 impl<F: Format> SnapshotOps for Snapshot<F> {
     fn step(&mut self, keys: &Databases, limit: usize) -> bool {
         while self.stage == Stage::Records && self.out.len() < limit {
-            if self.walk.is_none() && !self.begin_slot(keys) {
+            if self.open.is_some() {
+                self.write_open(limit);
+            } else if let Some((db, value)) = self.waiting.pop() {
+                self.select(db);
+                self.open = Some((value, F::Progress::default()));
+            } else if self.walk.is_some() || self.begin_slot(keys) {
+                if let Some((db, entry)) = self.next_entry(keys) {
+                    self.begin_record(db, entry, limit);
+                }
+            } else {
                 self.format.end(&mut self.out);
                 self.stage = Stage::Ended;
-                break;
             }
-            self.write_next(keys, limit);
         }
         self.stage == Stage::Records
     }
@@ -220,12 +259,12 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
         }
     }
 
-    fn reach_boundary(&mut self, keys: &Databases, max: usize, out: &mut Vec<u8>) -> bool {
-        while self.open_key().is_some() && self.out.len() < max {
-            self.write_next(keys, max);
+    fn reach_boundary(&mut self, max: usize, out: &mut Vec<u8>) -> bool {
+        if self.out.len() < max {
+            self.write_open(max);
         }
         self.take(max, out);
-        let is_reached = self.open_key().is_none() && self.out.is_empty();
+        let is_reached = self.open.is_none() && self.out.is_empty();
         if is_reached {
             self.selected = None;
         }
@@ -237,7 +276,8 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
     }
 
     fn backlog(&self) -> usize {
-        self.out.len() + self.deferred.len()
+        let open = self.open.as_ref().map_or(0, |(value, _)| value.unshared_bytes());
+        self.out.len() + self.deferred.len() + open + self.waiting.unshared_bytes()
     }
 
     fn progress(&self) -> (u64, u64) {
@@ -260,37 +300,26 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
                 self.write_out_of_order(keys, part, slot, key);
             }
         } else if let Some(at) = walk.todo.iter().position(|waiting| &waiting[..] == key) {
-            if walk.open.is_some() && at + 1 == walk.todo.len() {
-                return self.finish_open(keys);
-            }
             walk.todo.remove(at);
             self.write_out_of_order(keys, part, slot, key);
         }
     }
 
-    fn before_read(&mut self, keys: &Databases, slot: Option<Slot>, now_ms: u64) {
-        let Some((open_slot, key)) = self.open_key() else { return };
-        if slot.is_some_and(|slot| slot != open_slot) || !self.is_writing_selected(keys) {
-            return;
-        }
-        let is_over = |at: Option<u64>| at.is_some_and(|at| at <= now_ms);
-        let shrinks = keys.get(open_slot, key).is_some_and(|entry| {
-            is_over(entry.expire_at()) || is_over(entry.get::<Hash>().and_then(Hash::next_expiry))
-        });
-        if shrinks {
-            self.finish_open(keys);
-        }
+    fn release(&mut self, garbage: &mut LazyFreeQueue) {
+        self.written.drain(..).for_each(|value| value.release(garbage));
     }
 
-    fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>) {
-        if self.open_key() == Some((slot, entry.key())) && self.is_writing_selected(keys) {
-            self.finish_open_as(entry);
-        }
+    fn end(mut self: Box<Self>, garbage: &mut LazyFreeQueue) {
+        self.written.extend(self.open.take().map(|(value, _)| value));
+        self.written.extend(self.waiting.values.drain(..).map(|(_, value, _)| value));
+        self.release(garbage);
     }
 
     fn write_slot(&mut self, keys: &Databases, slot: Slot) {
         while self.walk.as_ref().is_some_and(|walk| walk.slot == slot) {
-            self.write_next(keys, usize::MAX);
+            if let Some((db, entry)) = self.next_entry(keys) {
+                self.keep(db, entry);
+            }
         }
         for index in 0..self.parts.len() {
             let part = &mut self.parts[index];
@@ -299,42 +328,36 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
             let noted = part.keys_to_skip.remove(&slot);
             for entry in keys.slot(slot).iter() {
                 if noted.as_ref().is_none_or(|noted| !noted.contains(entry.key())) {
-                    self.write_whole(index, entry);
+                    self.keep(self.parts[index].db, entry);
                 }
             }
         }
     }
 
-    fn skip_slot(&mut self, keys: &Databases, slot: Slot) {
+    fn skip_slot(&mut self, slot: Slot) {
         for part in &mut self.parts {
             part.slots_left.set(slot, false);
             part.keys_to_skip.remove(&slot);
         }
         if self.walk.as_ref().is_some_and(|walk| walk.slot == slot) {
-            self.finish_open(keys);
             self.walk = None;
         }
     }
 
-    fn skip_all(&mut self, keys: &Databases) {
-        self.finish_open(keys);
+    fn skip_all(&mut self) {
         self.walk = None;
         self.parts.clear();
     }
 }
 
 impl<F: Format> Snapshot<F> {
-    fn is_writing_selected(&self, keys: &Databases) -> bool {
-        self.parts.last().is_some_and(|part| part.id == keys.selected_id())
-    }
-
     fn begin_slot(&mut self, keys: &Databases) -> bool {
         while let Some(part) = self.parts.last_mut() {
             let mut from = 0;
             while let Some((slot, keys)) = part.slots_left.next(from).zip(keys.by_id(part.id)) {
                 part.slots_left.set(slot, false);
                 if keys.slot_len(slot) > 0 {
-                    self.walk = Some(Walk { slot, next: Some(0), todo: Vec::new(), open: None });
+                    self.walk = Some(Walk { slot, next: Some(0), todo: Vec::new() });
                     return true;
                 }
                 part.keys_to_skip.remove(&slot);
@@ -345,30 +368,18 @@ impl<F: Format> Snapshot<F> {
         false
     }
 
-    /// Writes the next record or a part of it. If no key is left to write, selects more keys or completes the slot.
-    fn write_next(&mut self, keys: &Databases, limit: usize) {
-        let (Some(walk), Some(part)) = (&mut self.walk, self.parts.last_mut()) else { return };
+    /// Takes the next key of the walk. If none is left, selects more keys or completes the slot.
+    fn next_entry<'a>(&mut self, keys: &'a Databases) -> Option<(DbIndex, EntryRef<'a>)> {
+        let (walk, part) = (self.walk.as_mut()?, self.parts.last_mut()?);
         let Some(keys) = keys.by_id(part.id) else {
             self.walk = None;
-            return;
+            return None;
         };
-        if let Some(key) = walk.todo.last() {
-            let Some(entry) = keys.get(walk.slot, key) else {
-                // The key has expired or was evicted.
-                walk.todo.pop();
-                return;
-            };
-            if walk.open.is_none() && self.selected.replace(part.db) != Some(part.db) {
-                self.format.select(part.db, &mut self.out);
-            }
-            let mut progress = walk.open.take().unwrap_or_default();
-            let room = limit.saturating_sub(self.out.len());
-            if self.format.record(entry, &mut progress, room, &mut self.out) {
-                self.complete_record();
-            } else {
-                walk.open = Some(progress);
-            }
-        } else if let Some(next) = walk.next {
+        if let Some(key) = walk.todo.pop() {
+            // The key may have expired, or been evicted.
+            return Some((part.db, keys.get(walk.slot, &key)?));
+        }
+        if let Some(next) = walk.next {
             let noted = part.keys_to_skip.get(&walk.slot);
             let todo = &mut walk.todo;
             walk.next = keys.walk_slot(walk.slot, next, &mut |entry| {
@@ -380,6 +391,7 @@ impl<F: Format> Snapshot<F> {
             part.keys_to_skip.remove(&walk.slot);
             self.walk = None;
         }
+        None
     }
 
     /// Records that `key` must be skipped. Returns false if it was recorded before.
@@ -391,49 +403,51 @@ impl<F: Format> Snapshot<F> {
     fn write_out_of_order(&mut self, keys: &Databases, part: usize, slot: Slot, key: &[u8]) {
         if let Some(entry) = keys.get(slot, key) {
             probe::mark(Mark::SnapshotSavesOldValue);
-            self.write_whole(part, entry);
+            self.keep(self.parts[part].db, entry);
         }
     }
 
-    /// Writes a whole record immediately. It is queued after the open record.
-    fn write_whole(&mut self, part: usize, entry: EntryRef<'_>) {
-        let out = if self.open_key().is_some() { &mut self.deferred } else { &mut self.out };
-        let db = self.parts[part].db;
-        if self.selected.replace(db) != Some(db) {
-            self.format.select(db, out);
+    /// Keeps the present value of a key: a large one frozen, and others as a record that follows the open one.
+    fn keep(&mut self, db: DbIndex, entry: EntryRef<'_>) {
+        if Frozen::is_needed_for(entry) {
+            probe::mark(Mark::SnapshotFreezesOldValue);
+            return self.waiting.values.push_back((db, Frozen::of(entry), Cell::new(0)));
         }
+        self.select(db);
+        let out = if self.open.is_some() { &mut self.deferred } else { &mut self.out };
         self.format.record(entry, &mut F::Progress::default(), usize::MAX, out);
         out.limit_slack();
         self.keys_written += 1;
     }
 
-    fn open_key(&self) -> Option<(Slot, &[u8])> {
-        let walk = self.walk.as_ref().filter(|walk| walk.open.is_some())?;
-        Some((walk.slot, walk.todo.last()?))
-    }
-
-    fn finish_open(&mut self, keys: &Databases) {
-        if let Some((slot, key)) = self.open_key() {
-            let keys = self.parts.last().and_then(|part| keys.by_id(part.id));
-            let entry = keys.and_then(|keys| keys.get(slot, key)).expect("an open record's key is there");
-            self.finish_open_as(entry);
+    /// Names the database of the next record, if the reader does not know it.
+    fn select(&mut self, db: DbIndex) {
+        if self.selected.replace(db) != Some(db) {
+            self.format.select(db, if self.open.is_some() { &mut self.deferred } else { &mut self.out });
         }
     }
 
-    fn finish_open_as(&mut self, entry: EntryRef<'_>) {
-        probe::mark(Mark::SnapshotCompletesRecord);
-        let open = self.walk.as_mut().and_then(|walk| walk.open.take());
-        let mut progress = open.expect("asked only while a record is open");
-        self.format.record(entry, &mut progress, usize::MAX, &mut self.out);
-        self.complete_record();
+    /// Writes a record until `limit` bytes are waiting. It stays open if that is not all.
+    fn begin_record(&mut self, db: DbIndex, entry: EntryRef<'_>, limit: usize) {
+        self.select(db);
+        let mut progress = F::Progress::default();
+        if self.format.record(entry, &mut progress, limit.saturating_sub(self.out.len()), &mut self.out) {
+            self.keys_written += 1;
+        } else {
+            self.open = Some((Frozen::of(entry), progress));
+        }
     }
 
-    fn complete_record(&mut self) {
-        if let Some(walk) = &mut self.walk {
-            walk.todo.pop();
-            walk.open = None;
+    /// Continues the open record until `limit` bytes are waiting.
+    fn write_open(&mut self, limit: usize) {
+        let room = limit.saturating_sub(self.out.len());
+        let complete = self
+            .open
+            .take_if(|(value, progress)| self.format.record(value.view(), progress, room, &mut self.out));
+        if let Some((value, _)) = complete {
+            self.written.push(value);
+            self.keys_written += 1;
+            self.out.append(&mut self.deferred);
         }
-        self.keys_written += 1;
-        self.out.append(&mut self.deferred);
     }
 }

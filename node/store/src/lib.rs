@@ -7,9 +7,11 @@
 //! [`table`] (the hash table), [`types`] (collections, and the trait [`ValueType`] that each of them implements),
 //! [`value`] (enums over all types), [`entry`] (key, expiry and value in one allocation), [`keyspace`] (a table per
 //! slot), [`databases`]. [`serialize`] has what the types need to write themselves as bytes and to read them back.
+//! [`frozen`] keeps a large value as it was while it is written.
 
 pub mod databases;
 pub mod entry;
+pub mod frozen;
 pub mod hash;
 pub mod keyspace;
 pub mod lzf;
@@ -21,6 +23,7 @@ pub mod value;
 
 pub use databases::{Databases, DbIndex, KeyspaceId};
 pub use entry::{EMBED_MAX, Entry, EntryRef};
+pub use frozen::Frozen;
 pub use keyspace::{
     DefragWalk, EntryMut, ExpireSlice, Expired, KeyLookup, KeyVacancy, Keyspace, LazyFreeQueue, Prefetched,
     SlotSet, SlotTable,

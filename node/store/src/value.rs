@@ -135,6 +135,20 @@ macro_rules! define_value_ref {
                 }
             }
 
+            pub(crate) fn freeze(self) -> Value<'static> {
+                match self {
+                    ValueRef::String(value) => string::copy(value),
+                    $(ValueRef::$name(value) => Value::$name(value.freeze()),)*
+                }
+            }
+
+            pub(crate) fn unshared_bytes(self, total: usize) -> usize {
+                match self {
+                    ValueRef::String(_) => 0,
+                    $(ValueRef::$name(value) => value.unshared_bytes(total),)*
+                }
+            }
+
             pub(crate) fn encoding_name(self) -> &'static str {
                 match self {
                     ValueRef::String(value) => string::encoding_name(value),

@@ -3,6 +3,8 @@
 //! A field touches at most 9 bytes. They are loaded into a 128-bit big-endian word, the field is read or replaced by
 //! shifts and masks, and the bytes are written back. There is no loop over bits.
 
+use std::ops::Range;
+
 use store::types::int::IntText;
 
 use super::{bit_offset, write_bits};
@@ -54,10 +56,10 @@ type Operations = Vec<(Field, Action)>;
 /// increment ...]`: one reply for each GET, SET (the old value) and INCRBY (the new one).
 pub(crate) fn bitfield(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let operations = parse(args, ctx.settings.string_max)?;
-    let written = operations.iter().filter(|(_, action)| !matches!(action, Action::Get));
-    match written.map(|(field, _)| field.end()).max() {
-        None => read(ctx, args[1], &operations),
-        Some(end) => write(ctx, args[1], &operations, end),
+    if written_bits(&operations).next().is_some() {
+        write(ctx, args[1], &operations)
+    } else {
+        read(ctx, args[1], &operations)
     }
 }
 
@@ -125,9 +127,14 @@ fn read(ctx: &mut Ctx<'_>, key: &[u8], operations: &Operations) -> CommandResult
     Ok(())
 }
 
-/// Runs all operations on the string, after extending it to `end` bits.
-fn write(ctx: &mut Ctx<'_>, key: &[u8], operations: &Operations, end: usize) -> CommandResult {
-    let replies = write_bits(ctx, key, end, |bytes| {
+fn written_bits(operations: &Operations) -> impl Iterator<Item = Range<usize>> + Clone {
+    let written = operations.iter().filter(|(_, action)| !matches!(action, Action::Get));
+    written.map(|(field, _)| field.offset..field.end())
+}
+
+/// Runs all operations on the string, after extending it as far as they write.
+fn write(ctx: &mut Ctx<'_>, key: &[u8], operations: &Operations) -> CommandResult {
+    let replies = write_bits(ctx, key, written_bits(operations), |bytes| {
         let replies: Vec<(Option<i64>, bool)> =
             operations.iter().map(|(field, action)| run(*field, *action, bytes)).collect();
         let changed = replies.iter().any(|(_, changed)| *changed);

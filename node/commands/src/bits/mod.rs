@@ -4,6 +4,9 @@ mod combine;
 mod field;
 mod range;
 
+use std::iter;
+use std::ops::Range;
+
 use store::types::int::IntText;
 
 use crate::args::Args;
@@ -38,7 +41,7 @@ pub(crate) fn setbit(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         b"1" => true,
         _ => return Err(BAD_BIT),
     };
-    let old = write_bits(ctx, args[1], offset + 1, |bytes| {
+    let old = write_bits(ctx, args[1], iter::once(offset..offset + 1), |bytes| {
         let (byte, mask) = (&mut bytes[offset / 8], 0x80 >> (offset % 8));
         let old = *byte & mask != 0;
         *byte = if on { *byte | mask } else { *byte & !mask };
@@ -60,17 +63,18 @@ fn bit_offset(text: &[u8], width: Option<u32>, string_max: usize) -> Result<usiz
     offset.filter(|offset| offset / 8 < string_max).ok_or(BAD_OFFSET)
 }
 
-/// Changes the string at `key`, which is created if absent and extended to `end` bits first. `change` also returns
+/// Changes these `bits` of the string at `key`, which is created if absent and extended first. `change` also returns
 /// whether it changed anything; extending the string counts as a change too.
 fn write_bits<R>(
     ctx: &mut Ctx<'_>,
     key: &[u8],
-    end: usize,
+    bits: impl Iterator<Item = Range<usize>> + Clone,
     change: impl FnOnce(&mut [u8]) -> (R, bool),
 ) -> Result<R, Error> {
     let old_len = string_len(ctx, key)?;
-    let len = end.div_ceil(8).max(old_len.unwrap_or(0));
-    let (result, changed) = edit(ctx, key, old_len, len, change);
+    let bytes = bits.map(|bits| bits.start / 8..bits.end.div_ceil(8));
+    let len = bytes.clone().fold(old_len.unwrap_or(0), |len, bytes| len.max(bytes.end));
+    let (result, changed) = edit(ctx, key, old_len, len, bytes, change);
     if changed || old_len != Some(len) {
         ctx.wrote(key, Class::String, "setbit");
     }

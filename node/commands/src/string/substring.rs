@@ -1,5 +1,7 @@
 //! Parts of strings: reading, appending and overwriting.
 
+use std::ops::Range;
+
 use store::types::int::IntText;
 use store::{EMBED_MAX, StrRef, Value};
 
@@ -56,7 +58,7 @@ pub(crate) fn append(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         }
         Some(old) => {
             let len = checked_len(ctx, old, added.len())?;
-            edit(ctx, key, Some(old), len, |bytes| bytes[old..].copy_from_slice(added));
+            edit(ctx, key, Some(old), len, None, |bytes| bytes[old..].copy_from_slice(added));
             len
         }
     };
@@ -74,7 +76,7 @@ pub(crate) fn setrange(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if !patch.is_empty() {
         let end = checked_len(ctx, offset, patch.len())?;
         len = len.max(end);
-        edit(ctx, key, old, len, |bytes| bytes[offset..end].copy_from_slice(patch));
+        edit(ctx, key, old, len, Some(offset..end), |bytes| bytes[offset..end].copy_from_slice(patch));
         ctx.wrote(key, Class::String, "setrange");
     }
     ctx.reply.integer(len as i64);
@@ -87,17 +89,18 @@ pub(crate) fn string_len(ctx: &mut Ctx<'_>, key: &[u8]) -> Result<Option<usize>,
     Ok(string.map(|string| string.len()))
 }
 
-/// Extends the string at `key` with zeros to `len` bytes and changes it in place. `old` is its current length, or
-/// `None` if the key does not exist.
+/// Extends the string at `key` with zeros to `len` bytes and edits its `changed` bytes in place. `old` is its current
+/// length, or `None` if the key does not exist.
 pub(crate) fn edit<R>(
     ctx: &mut Ctx<'_>,
     key: &[u8],
     old: Option<usize>,
     len: usize,
+    changed: impl IntoIterator<Item = Range<usize>>,
     change: impl FnOnce(&mut [u8]) -> R,
 ) -> R {
     if old.is_some() {
-        return ctx.db.edit_string(key, len, change).expect("the key was there a moment ago");
+        return ctx.db.edit_string(key, len, changed, change).expect("the key was there a moment ago");
     }
     let mut bytes = vec![0; len];
     let result = change(&mut bytes);

@@ -86,7 +86,7 @@ fn streams_with_entries_that_were_given_back() {
     let expected = [("1-0", "", 1), ("2-0", "c", 1), ("3-0", "", 1)];
     assert_eq!(pending(&entry, b"g"), expected.map(|(id, owner, n)| (id.to_owned(), owner.to_owned(), n)));
     let group = &entry.get::<Stream>().unwrap().groups[&b"g"[..]];
-    assert_eq!(group.pending().values().map(|p| p.delivered_at_ms).max(), Some(1_798_035_377_377));
+    assert_eq!(group.pending().iter().map(|(_, p)| p.delivered_at_ms).max(), Some(1_798_035_377_377));
 }
 
 #[test]

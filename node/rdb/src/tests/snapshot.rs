@@ -141,7 +141,7 @@ fn a_flush_shortens_and_leaves_no_half_of_a_key() {
             image.step(&keys, 500);
             image.take(500, &mut bytes);
         }
-        image.skip_all(&keys);
+        image.skip_all();
         keys = Databases::new();
         while !image.is_done() {
             image.step(&keys, 500);

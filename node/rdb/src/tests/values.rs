@@ -52,9 +52,14 @@ fn look_at_stream(stream: &Stream) -> Vec<String> {
     for (name, group) in &stream.groups {
         parts.push(format!("{name:?} {:?} {:?}", group.last_id, group.entries_read));
         for consumer in group.consumers() {
-            parts.push(format!("{:?} {} {:?}", consumer.name(), consumer.seen_at_ms, consumer.pending()));
+            parts.push(format!(
+                "{:?} {} {:?}",
+                consumer.name(),
+                consumer.seen_at_ms,
+                Vec::from_iter(consumer.pending().iter())
+            ));
         }
-        for (id, pending) in group.pending() {
+        for (id, pending) in group.pending().iter() {
             parts.push(format!("{id} {} {}", pending.delivered_at_ms, pending.deliveries));
         }
     }

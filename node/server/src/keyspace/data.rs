@@ -294,12 +294,14 @@ impl Data {
 
     /// A snapshot and the keys, to produce its next bytes; `None` if it is cancelled or has ended.
     pub fn wanted_snapshot(&mut self, id: SnapshotId) -> Option<(&mut dyn SnapshotOps, &Databases)> {
-        Some((self.snapshots.wanted(id)?, &self.keys))
+        let snapshot = self.snapshots.wanted(id)?;
+        snapshot.release(&mut self.garbage);
+        Some((snapshot, &self.keys))
     }
 
     /// Ends a snapshot, complete or not.
     pub fn end_snapshot(&mut self, id: SnapshotId) {
-        self.snapshots.end(id);
+        self.snapshots.end(id, &mut self.garbage);
         self.free_flushed();
     }
 

@@ -11,7 +11,7 @@ impl Data {
     /// Removes `key` from the selected database. Returns whether it was there.
     pub fn remove(&mut self, slot: Slot, key: &[u8]) -> bool {
         let Some(entry) = self.keys.remove(slot, key) else { return false };
-        self.snapshots.removed(&self.keys, slot, entry.view());
+        self.snapshots.removed(&self.keys, entry.view());
         free_entry(&mut self.garbage, entry);
         true
     }

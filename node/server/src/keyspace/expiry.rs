@@ -48,9 +48,9 @@ impl Data {
         self.swept_db = usize::from(db) + usize::from(!stays);
     }
 
-    /// Tells the snapshots of an entry that a sweep has removed.
-    pub fn note_removed(&mut self, slot: Slot, entry: EntryRef<'_>) {
-        self.snapshots.removed(&self.keys, slot, entry);
+    /// Tells the long replies of an entry that a sweep has removed.
+    pub fn note_removed(&mut self, entry: EntryRef<'_>) {
+        self.snapshots.removed(&self.keys, entry);
     }
 
     /// Deletes expired fields of the hash at `key`, records the effects, and returns the fields if there were any.

@@ -15,7 +15,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use rdb::SnapshotOps;
-use store::{Databases, EntryRef, SlotSet};
+use store::{Databases, EntryRef, LazyFreeQueue, SlotSet};
 
 use crate::keyspace::long_replies::LongReplies;
 
@@ -89,8 +89,8 @@ impl Snapshots {
     }
 
     /// Removes a snapshot, complete or not.
-    pub fn end(&mut self, id: SnapshotId) {
-        self.active.retain(|active| active.id != id);
+    pub fn end(&mut self, id: SnapshotId, garbage: &mut LazyFreeQueue) {
+        self.active.extract_if(.., |active| active.id == id).for_each(|active| active.snapshot.end(garbage));
     }
 
     /// The snapshot, to produce its next bytes; `None` if it is cancelled or was removed.
@@ -113,7 +113,6 @@ impl Snapshots {
 
     /// Call this before reading keys of `slot`, or of any slot, in a way that removes expired ones.
     pub fn before_read(&mut self, keys: &Databases, slot: Option<Slot>, now_ms: u64) {
-        self.active.iter_mut().for_each(|active| active.snapshot.before_read(keys, slot, now_ms));
         self.replies.before_read(keys, slot, now_ms);
     }
 
@@ -123,7 +122,7 @@ impl Snapshots {
             probe::mark(Mark::SlotLeavesDuringSnapshot);
             match active.on_flush {
                 OnFlush::Cancel => active.snapshot.write_slot(keys, slot),
-                OnFlush::Truncate => active.snapshot.skip_slot(keys, slot),
+                OnFlush::Truncate => active.snapshot.skip_slot(slot),
             }
         }
         self.replies.before_slot_change(keys, Some(slot));
@@ -149,13 +148,12 @@ impl Snapshots {
         for active in &mut self.active {
             probe::mark(Mark::FlushDuringSnapshot);
             active.cancelled |= active.on_flush == OnFlush::Cancel;
-            active.snapshot.skip_all(keys);
+            active.snapshot.skip_all();
         }
     }
 
     /// Call this with an entry that was removed because it expired or was evicted.
-    pub fn removed(&mut self, keys: &Databases, slot: Slot, entry: EntryRef<'_>) {
-        self.active.iter_mut().for_each(|active| active.snapshot.removed(keys, slot, entry));
+    pub fn removed(&mut self, keys: &Databases, entry: EntryRef<'_>) {
         self.replies.removed(keys, entry);
     }
 

@@ -129,7 +129,7 @@ pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull
 /// See [`rdb::SnapshotOps::reach_boundary`].
 pub fn reach_boundary(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> bool {
     let chunk = probe::limit(CHUNK, 128);
-    core.data.wanted_snapshot(id).is_some_and(|(image, keys)| image.reach_boundary(keys, chunk, out))
+    core.data.wanted_snapshot(id).is_some_and(|(image, _)| image.reach_boundary(chunk, out))
 }
 
 /// Creates the file for a snapshot.

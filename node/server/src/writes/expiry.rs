@@ -85,7 +85,7 @@ fn expire_selected(core: &mut Core) -> ExpireSlice {
     for (slot, overdue) in found {
         match overdue {
             Expired::Key(entry) => {
-                core.data.note_removed(slot, entry.view());
+                core.data.note_removed(entry.view());
                 key_expired(core, entry.key());
                 core.telemetry.count_actively_expired(1, 0);
                 // Freed later in time slices, or at the end of this block with `lazyfree-lazy-expire no`.

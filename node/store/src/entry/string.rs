@@ -1,12 +1,14 @@
 //! String values of entries: how they are stored and modified.
 
 use std::mem;
+use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
 use super::Entry;
 use super::layout::Form;
 use super::raw::Shape;
+use crate::frozen;
 use crate::slab::footprint;
 use crate::types::int::IntText;
 use crate::value::Value;
@@ -83,10 +85,15 @@ impl Entry {
     }
 
     /// Changes the length of the string to `len`, truncating it or padding it with zeros, and lets `edit`
-    /// modify the bytes in place. For APPEND, SETRANGE, SETBIT and similar commands. The encoding is `raw`
+    /// modify the `changed` bytes in place. For APPEND, SETRANGE, SETBIT and similar commands. The encoding is `raw`
     /// afterwards. Over a series of growing calls, the amortized cost is proportional to the added bytes. A
     /// blob that is shared, for example with a reply, is copied first. Must not be called for a collection.
-    pub fn edit_bytes<R>(&mut self, len: usize, edit: impl FnOnce(&mut [u8]) -> R) -> R {
+    pub fn edit_bytes<R>(
+        &mut self,
+        len: usize,
+        changed: impl IntoIterator<Item = Range<usize>>,
+        edit: impl FnOnce(&mut [u8]) -> R,
+    ) -> R {
         if self.raw.flags().form() == Form::Blob {
             // SAFETY: `self` is borrowed exclusively, and the payload of this form is a `Bytes`.
             let blob: &mut Bytes = unsafe { self.raw.payload().as_mut() };
@@ -95,11 +102,14 @@ impl Entry {
                 copy.extend_from_slice(&blob);
                 copy
             };
-            let mut bytes = mem::take(blob).try_into_mut().unwrap_or_else(shared);
-            bytes.resize(len, 0);
-            let result = edit(&mut bytes);
-            *blob = bytes.freeze();
-            return result;
+            let cut = (len < blob.len()).then_some(len..blob.len());
+            return frozen::string::edit(blob, changed.into_iter().chain(cut), |blob| {
+                let mut bytes = mem::take(blob).try_into_mut().unwrap_or_else(shared);
+                bytes.resize(len, 0);
+                let result = edit(&mut bytes);
+                *blob = bytes.freeze();
+                result
+            });
         }
         self.edit_short(len, edit)
     }

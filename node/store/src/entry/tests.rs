@@ -140,7 +140,7 @@ fn edits_agree_with_a_vector() {
             model.resize(len, 0);
             let at = random.below(len as u64 + 1) as usize;
             model[at..].fill(len as u8);
-            entry.edit_bytes(len, |bytes| bytes[at..].fill(len as u8));
+            entry.edit_bytes(len, Some(0..len), |bytes| bytes[at..].fill(len as u8));
             assert_eq!(
                 (text(&entry), entry.key(), entry.expire_at()),
                 (model.clone(), &b"key"[..], Some(77))
@@ -162,7 +162,7 @@ fn blobs_are_shared_with_replies_and_grow_in_place() {
     let mut moves = 0;
     let mut last = address;
     for len in 4_097..20_000 {
-        entry.edit_bytes(len, |bytes| bytes[len - 1] = 1);
+        entry.edit_bytes(len, Some(0..len), |bytes| bytes[len - 1] = 1);
         let now = entry.string().unwrap().to_bytes().as_ptr();
         moves += usize::from(std::mem::replace(&mut last, now) != now);
     }

@@ -1,6 +1,6 @@
 //! Handles to keys that were looked up. All changes to entries go through them, which keeps the counters correct.
 
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 
 use super::slot_table::{CounterUpdate, EntryStats};
 use crate::entry::{Entry, EntryRef};
@@ -87,8 +87,13 @@ impl<'a> EntryMut<'a> {
     }
 
     /// Modifies the bytes of a string in place; see [`Entry::edit_bytes`].
-    pub fn edit_bytes<R>(&mut self, len: usize, edit: impl FnOnce(&mut [u8]) -> R) -> R {
-        self.change(|entry| entry.edit_bytes(len, edit))
+    pub fn edit_bytes<R>(
+        &mut self,
+        len: usize,
+        changed: impl IntoIterator<Item = Range<usize>>,
+        edit: impl FnOnce(&mut [u8]) -> R,
+    ) -> R {
+        self.change(|entry| entry.edit_bytes(len, changed, edit))
     }
 
     /// Removes the key from the keyspace.

@@ -67,7 +67,7 @@ fn step(random: &mut Random, keys: &mut Keyspace, model: &mut Model) {
                 assert_eq!(entry.expire_at(), *at);
                 value.extend_from_slice(b"tail");
                 let len = value.len();
-                entry.edit_bytes(len, |bytes| bytes[len - 4..].copy_from_slice(b"tail"));
+                entry.edit_bytes(len, None, |bytes| bytes[len - 4..].copy_from_slice(b"tail"));
             }
         }
         4 => {

@@ -5,8 +5,8 @@
 //! packed sets member by member, and streams without the timestamps added in 7.2. Only hashes with fields
 //! that expire need a type that Redis 7.0 does not know: that of Redis 7.4 or that of Valkey 9.
 //!
-//! A large value takes several calls of [`Encoder::step`]. The value must not change between them. Code that
-//! needs to change it must first complete the encoding.
+//! A large value takes several calls of [`Encoder::step`]. If the value may change between them, they must get a
+//! [`Frozen`](crate::Frozen) copy.
 
 use super::format::{Family, RdbType, kind};
 use super::writer::Writer;

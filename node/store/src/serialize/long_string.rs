@@ -3,6 +3,7 @@
 //! LZF has no frame: the concatenation of separately compressed slices is valid LZF for the whole string. Its
 //! length comes first in the file, so nothing can be written before the last slice is done.
 
+use crate::frozen::string::FrozenString;
 use crate::lzf::Compressor;
 use bytes::Bytes;
 
@@ -13,7 +14,7 @@ const SAMPLE: usize = 4 * SLICE;
 
 /// A string that waits for its compression.
 pub struct LongString {
-    pub text: Bytes,
+    pub text: FrozenString,
     /// The slices so far. They are kept separate, because a buffer that grows is copied in one step.
     pub packed: Vec<Bytes>,
     pub packed_len: usize,
@@ -22,15 +23,15 @@ pub struct LongString {
 }
 
 impl LongString {
-    pub fn new(text: Bytes) -> LongString {
+    pub fn new(text: FrozenString) -> LongString {
         LongString { text, packed: Vec::new(), packed_len: 0, done: 0 }
     }
 
     /// Compresses the next slice. Returns whether another step should follow.
     pub fn step(&mut self, compressor: &mut Compressor) -> bool {
-        let slice = &self.text[self.done..self.text.len().min(self.done + SLICE)];
-        let mut packed = Vec::new();
-        compressor.compress(slice, usize::MAX, &mut packed);
+        let (mut slice, mut packed) = (Vec::new(), Vec::new());
+        self.text.read(self.done..self.text.len().min(self.done + SLICE), &mut slice);
+        compressor.compress(&slice, usize::MAX, &mut packed);
         self.done += slice.len();
         self.packed_len += packed.len();
         self.packed.push(packed.into_boxed_slice().into());

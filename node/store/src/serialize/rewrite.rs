@@ -2,7 +2,7 @@
 //! atomic slot migration.
 //!
 //! A large value is written in several commands of limited size, so that writing and running them can be split into
-//! small steps. The value must not change until it is written completely.
+//! small steps. If the value may change between them, they must get a [`Frozen`](crate::Frozen) copy.
 
 use base::probe;
 use resp::{write_header, write_words};
@@ -62,7 +62,6 @@ macro_rules! define_position {
         enum Position {
             #[default]
             Start,
-            String(usize),
             $($name(<types::$name as ValueType>::RewritePosition),)*
             End,
         }
@@ -72,8 +71,8 @@ macro_rules! define_position {
             fn rewrite_part(self, key: &[u8], value: ValueRef<'_>, out: &mut Writer) -> Position {
                 match value {
                     ValueRef::String(value) => {
-                        let from = if let Position::String(from) = self { from } else { 0 };
-                        string::rewrite_part(value, key, from, out).map_or(Position::End, Position::String)
+                        string::rewrite(value, key, out);
+                        Position::End
                     }
                     $(ValueRef::$name(value) => {
                         let from = if let Position::$name(from) = self { Some(from) } else { None };
@@ -121,6 +120,13 @@ impl CommandBuilder {
     /// Adds a number as an argument.
     pub fn number(self, number: u64) -> CommandBuilder {
         self.text(&number.to_string())
+    }
+
+    /// Writes the command up to a last argument of `len` bytes. The caller writes these, and the end of the line.
+    pub(crate) fn write_head(mut self, len: usize, out: &mut Writer) {
+        self.count += 1;
+        write_header(&mut self.words, b'$', len);
+        self.write(out);
     }
 
     /// Writes the command as a client would send it.

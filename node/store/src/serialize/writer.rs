@@ -1,13 +1,15 @@
 //! Encodes numbers and strings to a queue of buffers.
 //!
 //! A value of hundreds of megabytes must not be copied, nor compressed in one step. So long strings that are
-//! reference counted are queued without a copy, and strings of more than [`COMPRESS_MAX`] bytes are compressed in
+//! reference counted are frozen and queued without a copy, and strings of more than [`COMPRESS_MAX`] bytes are compressed in
 //! slices when they reach the front of the queue.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use crate::StrRef;
+use crate::frozen::string::FrozenString;
 use crate::lzf::Compressor;
 use crate::types::int::{self, IntText};
 use crate::types::listpack::Item;
@@ -31,6 +33,7 @@ const TAIL_MAX: usize = 256 * 1024;
 
 enum Part {
     Ready(Bytes),
+    Piece(FrozenString, Range<usize>),
     /// A string that counts with its uncompressed length until it is compressed.
     Long(LongString),
 }
@@ -88,14 +91,11 @@ impl Writer {
         self.tail.push(byte);
     }
 
-    /// Writes bytes without encoding, and without a copy if there are many.
-    pub fn shared(&mut self, bytes: &Bytes) {
-        if bytes.len() < SHARE_MIN {
-            return self.raw(bytes);
-        }
+    /// Writes a piece of a string without encoding, and without a copy.
+    pub(crate) fn piece(&mut self, text: FrozenString, range: Range<usize>) {
         self.close_tail();
-        self.parts_len += bytes.len();
-        self.parts.push_back(Part::Ready(bytes.clone()));
+        self.parts_len += range.len();
+        self.parts.push_back(Part::Piece(text, range));
     }
 
     /// Writes a length.
@@ -142,7 +142,7 @@ impl Writer {
     #[inline]
     pub fn blob(&mut self, bytes: &[u8]) {
         if bytes.len() > COMPRESS_MAX && self.compress {
-            self.long(Bytes::copy_from_slice(bytes));
+            self.long(&Bytes::copy_from_slice(bytes));
         } else if !self.compress || bytes.len() < COMPRESS_MIN || !self.compressed(bytes) {
             self.length(bytes.len() as u64);
             self.raw(bytes);
@@ -181,37 +181,35 @@ impl Writer {
         match value {
             StrRef::Int(number) => self.integer(number),
             StrRef::Bytes(bytes) => self.string(bytes),
-            StrRef::Blob(blob) if !self.compress => {
+            StrRef::Blob(blob) if !self.compress && blob.len() >= SHARE_MIN => {
                 self.length(blob.len() as u64);
-                self.shared(blob);
+                self.piece(FrozenString::of(blob), 0..blob.len());
             }
-            StrRef::Blob(blob) if blob.len() > COMPRESS_MAX => self.long(Bytes::clone(blob)),
+            StrRef::Blob(blob) if blob.len() > COMPRESS_MAX => self.long(blob),
             StrRef::Blob(blob) => self.blob(blob),
         }
     }
 
-    fn long(&mut self, text: Bytes) {
+    fn long(&mut self, text: &Bytes) {
         self.close_tail();
         self.parts_len += text.len();
-        self.parts.push_back(Part::Long(LongString::new(text)));
+        self.parts.push_back(Part::Long(LongString::new(FrozenString::of(text))));
     }
 
     /// Replaces the long string at the front by its encoded form: compressed if that is finished and saves enough.
     fn settle_long(&mut self) {
         let Some(Part::Long(long)) = self.parts.pop_front() else { unreachable!("the caller has seen it") };
-        self.parts_len -= long.text.len();
-        let mut head = Writer::new(false);
-        let body = if long.is_packed() {
-            head.lzf_head(long.packed_len, long.text.len());
-            long.packed
+        let (mut head, len) = (Writer::new(false), long.text.len());
+        if long.is_packed() {
+            head.lzf_head(long.packed_len, len);
+            self.parts_len -= len - long.packed_len;
+            long.packed.into_iter().rev().for_each(|part| self.parts.push_front(Part::Ready(part)));
         } else {
-            head.length(long.text.len() as u64);
-            vec![long.text]
-        };
-        for part in body.into_iter().rev().chain([head.tail.into()]) {
-            self.parts_len += part.len();
-            self.parts.push_front(Part::Ready(part));
+            head.length(len as u64);
+            self.parts.push_front(Part::Piece(long.text, 0..len));
         }
+        self.parts_len += head.len();
+        self.parts.push_front(Part::Ready(head.tail.into()));
     }
 
     fn compressed(&mut self, text: &[u8]) -> bool {
@@ -267,9 +265,20 @@ impl Writer {
     pub fn take(&mut self, max: usize, out: &mut Vec<u8>) {
         let mut left = max;
         while left > 0 {
-            let part = match self.parts.front_mut() {
+            let (count, is_last) = match self.parts.front_mut() {
                 None => break,
-                Some(Part::Ready(part)) => part,
+                Some(Part::Ready(part)) => {
+                    let count = part.len().min(left);
+                    out.extend_from_slice(&part[..count]);
+                    part.advance(count);
+                    (count, part.is_empty())
+                }
+                Some(Part::Piece(text, range)) => {
+                    let count = range.len().min(left);
+                    text.read(range.start..range.start + count, out);
+                    range.start += count;
+                    (count, range.start == range.end)
+                }
                 Some(Part::Long(long)) => {
                     if max < usize::MAX && self.compress && COMPRESSOR.with_borrow_mut(|lzf| long.step(lzf)) {
                         return;
@@ -278,12 +287,9 @@ impl Writer {
                     continue;
                 }
             };
-            let count = part.len().min(left);
-            out.extend_from_slice(&part[..count]);
-            part.advance(count);
             self.parts_len -= count;
             left -= count;
-            if part.is_empty() {
+            if is_last {
                 self.parts.pop_front();
             }
         }

@@ -4,6 +4,7 @@ use std::mem;
 use std::ops::Range;
 use std::ptr::{self, NonNull};
 
+use base::shared::Shared;
 use bytes::Bytes;
 
 use super::class::Class;
@@ -102,6 +103,17 @@ impl Mover {
             let moved = Box::new(mem::take(&mut **value));
             drop(mem::replace(value, moved));
         }
+    }
+
+    /// Moves a box if necessary, and returns its content. One that is shared stays, with all that it has.
+    pub(crate) fn shared<'a, T: Clone>(&mut self, value: &'a mut Shared<T>) -> Option<&'a mut T> {
+        if value.is_shared() {
+            return None;
+        }
+        if self.wants_value(&**value) {
+            value.relocate();
+        }
+        Some(value)
     }
 
     /// Moves the buffer of a vector if necessary.

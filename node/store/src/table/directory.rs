@@ -6,13 +6,20 @@
 //! only its items may move. Segments that are not split yet hold twice as many items as split ones. This
 //! wastes no memory, because each segment is only as large as its items need.
 
+use std::{array, mem};
+
+use base::shared::{Shared, estimate_bytes};
+
 use super::segment::Segment;
 use super::word::{Tag, Word};
 
 /// Average number of items per segment at which a segment is split. Single segments hold half to twice as many.
 pub(super) const ITEMS_PER_SEGMENT: usize = 128;
-/// Number of segments in a chunk. Growth copies at most one chunk, 16 KiB.
-const CHUNK: usize = 1024;
+/// Number of segments in a chunk. The first change of a chunk after a clone copies its cells, about 9 KiB.
+const CHUNK: usize = 8;
+
+/// Those beyond the last segment are empty.
+type Chunk = [Segment; CHUNK];
 
 /// The position of an item.
 #[derive(Clone, Copy)]
@@ -22,8 +29,9 @@ pub(super) struct Place {
 }
 
 /// See the module documentation.
+#[derive(Clone)]
 pub(super) struct Directory {
-    chunks: Vec<Vec<Segment>>,
+    chunks: Vec<Shared<Chunk>>,
     segment_count: usize,
     len: usize,
 }
@@ -39,7 +47,9 @@ fn index_of(hash: u64, count: usize) -> usize {
 impl Directory {
     /// A directory with one segment. Insertions split it later.
     pub(super) fn new(first: Segment) -> Directory {
-        Directory { len: first.len(), chunks: vec![vec![first]], segment_count: 1 }
+        let mut directory = Directory { len: first.len(), chunks: Vec::with_capacity(1), segment_count: 0 };
+        directory.push(first);
+        directory
     }
 
     /// An empty directory with the segments that it would have grown for `len` items.
@@ -50,13 +60,14 @@ impl Directory {
             let is_split = (index | (all / 2)) < count;
             Segment::with_capacity(len / if is_split { all } else { all / 2 })
         };
-        let chunk = |first: usize| (first..count.min(first + CHUNK)).map(segment).collect();
-        Directory { chunks: (0..count).step_by(CHUNK).map(chunk).collect(), segment_count: count, len: 0 }
+        let mut directory = Directory::new(segment(0));
+        (1..count).for_each(|index| directory.push(segment(index)));
+        directory
     }
 
     /// See [`Segment::map`].
     pub(super) fn map(&self, copy: impl Fn(Word) -> Word) -> Directory {
-        let chunk = |chunk: &Vec<Segment>| chunk.iter().map(|segment| segment.map(&copy)).collect();
+        let chunk = |chunk: &Shared<Chunk>| Shared::new(array::from_fn(|at| chunk[at].map(&copy)));
         Directory { chunks: self.chunks.iter().map(chunk).collect(), ..*self }
     }
 
@@ -86,7 +97,7 @@ impl Directory {
     }
 
     pub(super) fn segments(&self) -> impl Iterator<Item = &Segment> {
-        self.chunks.iter().flatten()
+        self.chunks.iter().flat_map(|chunk| chunk.iter()).take(self.segment_count)
     }
 
     #[inline]
@@ -137,20 +148,34 @@ impl Directory {
     }
 
     pub(super) fn memory_bytes(&self) -> usize {
-        let chunks: usize = self.chunks.iter().map(|c| c.capacity() * size_of::<Segment>()).sum();
+        let chunks = self.chunks.len() * size_of::<Chunk>();
         let lines: usize = self.segments().map(Segment::memory_bytes).sum();
-        size_of::<Directory>() + self.chunks.capacity() * size_of::<Vec<Segment>>() + chunks + lines
+        size_of::<Directory>() + self.chunks.capacity() * size_of::<Shared<Chunk>>() + chunks + lines
+    }
+
+    /// An estimate of the memory of the cells that no clone shares.
+    pub(super) fn unshared_bytes(&self) -> usize {
+        estimate_bytes(self.len * size_of::<Word>(), self.chunks.len(), |at| !self.chunks[at].is_shared())
+    }
+
+    /// Frees some cells. Returns false if none were left. The directory may only be dropped afterwards.
+    pub(super) fn drop_chunk(&mut self) -> bool {
+        self.chunks.pop().is_some()
     }
 
     fn split(&mut self, hash_of: impl Fn(Word) -> u64) {
         let (new, grown) = (self.segment_count, self.segment_count + 1);
         let source = new - (1 << new.ilog2());
         let moved = self.segment_mut(source).split_off(|word| index_of(hash_of(word), grown) == new);
-        if new.is_multiple_of(CHUNK) {
-            self.chunks.push(Vec::with_capacity(CHUNK));
+        self.push(moved);
+    }
+
+    fn push(&mut self, segment: Segment) {
+        if self.segment_count.is_multiple_of(CHUNK) {
+            self.chunks.push(Shared::new([Segment::EMPTY; CHUNK]));
         }
-        self.chunks[new / CHUNK].push(moved);
-        self.segment_count = grown;
+        *self.segment_mut(self.segment_count) = segment;
+        self.segment_count += 1;
     }
 
     fn merge(&mut self) {
@@ -161,9 +186,8 @@ impl Directory {
 
     fn pop(&mut self) -> Segment {
         self.segment_count -= 1;
-        let chunk = &mut self.chunks[self.segment_count / CHUNK];
-        let segment = chunk.pop().expect("the last chunk is not empty");
-        if chunk.is_empty() {
+        let segment = mem::replace(self.segment_mut(self.segment_count), Segment::EMPTY);
+        if self.segment_count.is_multiple_of(CHUNK) {
             self.chunks.pop();
         }
         segment

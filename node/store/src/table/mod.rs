@@ -15,6 +15,7 @@
 //! wrong items are rarely read. The table needs about 9 bytes per item at every size above a few items.
 
 mod directory;
+mod elements;
 mod handle;
 mod scan;
 mod segment;
@@ -28,6 +29,7 @@ use std::ptr::NonNull;
 
 use base::prefetch;
 
+pub use elements::Elements;
 pub use handle::{Lookup, Ref, RefMut, Vacancy};
 pub use scan::{CURSOR_BITS, Cursor, walk_place};
 
@@ -95,6 +97,8 @@ pub struct Table<T: Item> {
     items: PhantomData<T>,
 }
 
+/// A clone points to the same items.
+#[derive(Clone)]
 enum Body {
     Single(Segment),
     Many(Box<Directory>),

@@ -130,6 +130,17 @@ pub(super) struct Segment {
 
 // SAFETY: a segment is the only owner of its lines. The table owns the items that the words point to.
 unsafe impl Send for Segment {}
+// SAFETY: a shared reference only allows reading the lines.
+unsafe impl Sync for Segment {}
+
+impl Clone for Segment {
+    fn clone(&self) -> Segment {
+        let mut new = Segment::with_lines(self.line_count());
+        new.lines_mut().copy_from_slice(self.lines());
+        new.len = self.len;
+        new
+    }
+}
 
 impl Segment {
     pub(super) const EMPTY: Segment = Segment { lines: NonNull::dangling(), line_count: 0, len: 0 };
@@ -153,7 +164,7 @@ impl Segment {
     pub(super) fn defragment(&mut self, mover: &mut Mover) {
         // SAFETY: `with_lines` has allocated this many bytes, unless there are no lines.
         if self.line_count > 0 && unsafe { mover.wants(self.lines.cast(), self.memory_bytes()) } {
-            *self = self.map(|word| word);
+            *self = self.clone();
         }
     }
 

@@ -22,6 +22,16 @@ const MODULE: ModuleId = ModuleId::new(b"ReJSON-RL", 3);
 #[derive(Clone)]
 pub struct Json(Box<Node>);
 
+impl Json {
+    /// Writes about `bytes` further bytes of the text. Returns `None` at its end.
+    fn write_text(&self, from: Option<TextCursor>, bytes: usize, out: &mut Writer) -> Option<TextCursor> {
+        let (mut cursor, mut text) = (from.unwrap_or_default(), String::new());
+        let is_complete = cursor.write(self.value(), bytes, &mut text);
+        out.raw(text.as_bytes());
+        (!is_complete).then_some(cursor)
+    }
+}
+
 impl From<Node> for Json {
     fn from(root: Node) -> Json {
         Json(Box::new(root))
@@ -48,7 +58,7 @@ impl ValueType for Json {
     const KEYSIZES_NAME: Option<&'static str> = None;
 
     type SavePosition = TextCursor;
-    type RewritePosition = ();
+    type RewritePosition = TextCursor;
     type Loader = ();
 
     fn encoding_name(&self) -> &'static str {
@@ -65,6 +75,14 @@ impl ValueType for Json {
 
     fn memory_bytes(&self) -> usize {
         self.value().memory_bytes()
+    }
+
+    fn freeze(&self) -> Json {
+        self.clone()
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        (total as f64 * self.unshared_fraction(32)) as usize
     }
 
     fn prefetch(&self) -> Option<&dyn Prefetch> {
@@ -110,10 +128,7 @@ impl ValueType for Json {
             if from.is_none() {
                 out.length(value.text_len() as u64);
             }
-            let (mut cursor, mut text) = (from.unwrap_or_default(), String::new());
-            let is_complete = cursor.write(value, end.saturating_sub(out.len()).min(bytes_max()), &mut text);
-            out.raw(text.as_bytes());
-            if !is_complete {
+            if let Some(cursor) = self.write_text(from, end.saturating_sub(out.len()).min(bytes_max()), out) {
                 return Some(cursor);
             }
         }
@@ -135,9 +150,15 @@ impl ValueType for Json {
             .map_err(|_| ReadError::Malformed("a JSON document that is malformed, or deeper than 127 levels"))
     }
 
-    fn rewrite_part(&self, key: &[u8], _: Option<()>, out: &mut Writer) -> Option<()> {
-        CommandBuilder::of("JSON.SET").bytes(key).text("$").text(&self.value().text()).write(out);
-        None
+    fn rewrite_part(&self, key: &[u8], from: Option<TextCursor>, out: &mut Writer) -> Option<TextCursor> {
+        if from.is_none() {
+            CommandBuilder::of("JSON.SET").bytes(key).text("$").write_head(self.value().text_len(), out);
+        }
+        let next = self.write_text(from, bytes_max(), out);
+        if next.is_none() {
+            out.raw(b"\r\n");
+        }
+        next
     }
 
     #[cfg(test)]

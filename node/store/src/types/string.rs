@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::int::{self, IntText};
+use crate::frozen::string::FrozenString;
 use crate::serialize::reader::{Read, Reader, Text};
 use crate::serialize::rewrite::{CommandBuilder, bytes_max};
 use crate::serialize::writer::Writer;
@@ -52,10 +53,19 @@ pub(crate) fn load(reader: &mut Reader<'_>) -> Read<Value<'static>> {
     })
 }
 
-/// Writes the command for the piece of the string at `key` that begins at `from`. Returns where the next one begins.
-pub(crate) fn rewrite_part(string: StrRef<'_>, key: &[u8], from: usize, out: &mut Writer) -> Option<usize> {
-    let (mut digits, end) = (IntText::default(), string.len().min(from + bytes_max()));
-    let piece = &string.as_bytes(&mut digits)[from..end];
-    CommandBuilder::of(if from == 0 { "SET" } else { "APPEND" }).bytes(key).bytes(piece).write(out);
-    (end < string.len()).then_some(end)
+/// Writes the commands for the string at `key`. Those of a long one only refer to its pieces.
+pub(crate) fn rewrite(string: StrRef<'_>, key: &[u8], out: &mut Writer) {
+    if string.len() <= bytes_max() {
+        return CommandBuilder::of("SET")
+            .bytes(key)
+            .bytes(string.as_bytes(&mut IntText::default()))
+            .write(out);
+    }
+    let text = FrozenString::of(&string.to_bytes());
+    for from in (0..string.len()).step_by(bytes_max()) {
+        let piece = from..string.len().min(from + bytes_max());
+        CommandBuilder::of(if from == 0 { "SET" } else { "APPEND" }).bytes(key).write_head(piece.len(), out);
+        out.piece(text.clone(), piece);
+        out.raw(b"\r\n");
+    }
 }

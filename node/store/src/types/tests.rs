@@ -9,7 +9,7 @@ use crate::serialize::reader::{ReadError, Reader};
 use crate::serialize::rewrite::Rewriter;
 use crate::serialize::writer::Writer;
 use crate::slab::Mover;
-use crate::{Entry, Type, Value};
+use crate::{Entry, Frozen, LazyFreeQueue, Type, Value};
 
 const KEY: &[u8] = b"the key";
 const SIZES: [usize; 4] = [1, 20, 65, 4000];
@@ -127,6 +127,31 @@ fn a_copy_is_equal_and_outlives_the_original() {
         while !entry.drain(10) {}
         drop(entry);
         assert_eq!((digest(&copy), copy.encoding_name()), expected, "{what}");
+    }
+}
+
+#[test]
+fn frozen_copies_outlive_the_original_and_one_another() {
+    for (mut entry, what) in examples() {
+        let (mut copies, mut garbage) = (Vec::new(), LazyFreeQueue::new());
+        for round in 0..3 {
+            copies.push((Frozen::of(entry.view()), digest(&entry)));
+            if let Some(hash) = entry.get_mut::<super::Hash>() {
+                hash.expire_fields(u64::MAX, 100, |_| ());
+            } else if let Some(zset) = entry.get_mut::<super::Zset>() {
+                zset.insert(b"member:7", f64::from(round), &Limits::default());
+                zset.remove_range(10..300);
+            }
+            entry.defragment(0, &mut Mover::of_all());
+        }
+        garbage.push(entry);
+        for at in [1, 1, 0] {
+            while !garbage.free_some(100) {}
+            let (copy, expected) = copies.remove(at);
+            assert!(Digest::of_value(copy.view()) == expected, "{what}");
+            copy.release(&mut garbage);
+        }
+        while !garbage.free_some(100) {}
     }
 }
 

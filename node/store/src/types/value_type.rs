@@ -51,6 +51,13 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
     /// The bytes of allocated memory, without the part inside the entry. It may be an estimate.
     fn memory_bytes(&self) -> usize;
 
+    /// A copy that is only read and freed; see [`frozen`](crate::frozen). Neither this call nor a later change of the
+    /// value may take time or memory for each element. The positions of saving and rewriting are valid in the copy.
+    fn freeze(&self) -> Self;
+
+    /// A quick estimate of how many of the `total` bytes of a frozen copy the live value no longer shares.
+    fn unshared_bytes(&self, total: usize) -> usize;
+
     /// Starts to load a small value into the CPU cache. For a large one, it may return the hash table instead, so
     /// that the caller can prefetch an element.
     fn prefetch(&self) -> Option<&dyn Prefetch>;
@@ -105,7 +112,7 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
     ) -> Read<Loaded<Self>>;
 
     /// Writes the next few commands that recreate the value at `key`, for a rewrite of the append-only file and for
-    /// slot migration. Returns `None` after the last ones.
+    /// slot migration. A part may end within a command. Returns `None` after the last ones.
     fn rewrite_part(
         &self,
         key: &[u8],

@@ -216,6 +216,16 @@ impl Operation {
                 let [away, back] = [format!("RENAME {b} {a}:away"), format!("RENAME {a}:away {b}")];
                 return transaction(vec![add(1), away.into(), add(0), back.into()]);
             }
+            // Changes an element that a frozen copy may have. Readers do not see one whose count is 0.
+            Operation::Transaction
+                if matches!(record.kind, Kind::Hash | Kind::SortedSet) && sent.at.tick % 4 == 3 =>
+            {
+                let count = |by: i32| match record.kind {
+                    Kind::Hash => format!("HINCRBYFLOAT {a} spare {by}").into(),
+                    _ => format!("ZINCRBY {a} {by} spare").into(),
+                };
+                return transaction(vec![add(0), count(1), count(-1), add(1)]);
+            }
             // After a first write, which changes nothing, the move must not be refused.
             Operation::Advance { blocks: None } if is_variant => {
                 return transaction(vec![

@@ -1,28 +1,30 @@
 //! What an export still has to send, and its encoding as commands.
 //!
 //! A key that has changed is *dirty*: it is sent again, whole. So a small key that is written a thousand times is sent
-//! only a few times. That would never end for a large key, so once it is sent it is *followed*: the commands that
-//! change it are queued, as for a replica. It becomes dirty again if it is replaced or deleted, or if the queue grows
-//! larger than the keys themselves.
+//! only a few times. That would never end for a large key, so it is sent from a frozen copy, and is *followed* from that
+//! moment on: the commands that change it are queued, as for a replica. It becomes dirty again if it is replaced or
+//! deleted, or if the queue grows larger than the keys themselves.
 //!
 //! Neither RESTORE nor DEL is sent, because the rules that Valkey recommends for `masteruser` forbid them.
 
 use std::collections::{HashMap, HashSet};
 use std::mem;
 
+use base::key_slot;
 use base::probe::{self, Mark};
-use base::{Slot, key_slot};
 use bytes::Bytes;
 use cluster::SlotSet;
 use resp::Reply;
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
 use store::serialize::writer::Writer;
-use store::{Databases, DbIndex, EntryRef, Type};
+use store::{Databases, DbIndex, EntryRef, Frozen, LazyFreeQueue};
 
 use crate::propagation::batch::select;
 
 /// Bytes to encode before clients get to run. A key that needs more is large.
-const SLICE: usize = 32 * 1024;
+fn slice() -> usize {
+    probe::limit(32 * 1024, 64)
+}
 
 /// Writes may be paused when at most this many keys are dirty.
 const PAUSE_KEYS_MAX: usize = 64;
@@ -41,31 +43,25 @@ pub enum Peer {
     Redis,
 }
 
-/// The progress of encoding a key.
+/// The progress of encoding a large key. No other command may be sent until it is complete.
 pub struct Encoding {
-    pub key: Key,
-    pub slot: Slot,
-    /// The key counts as gone if it has expired before this time, unix ms.
-    now_ms: u64,
-    /// Whether the target may have an earlier value.
-    replaces: bool,
-    /// `None` before the first step.
-    rewriter: Option<Rewriter>,
+    key: Key,
+    value: Frozen,
+    rewriter: Rewriter,
     bytes: usize,
 }
 
 impl Encoding {
-    pub fn is_json(&self, keys: &Databases) -> bool {
-        keys.get_in(self.key.0, self.slot, &self.key.1).is_some_and(|entry| entry.value_type() == Type::Json)
+    pub fn release(self, garbage: &mut LazyFreeQueue) {
+        self.value.release(garbage);
     }
 }
 
-/// The result of a step of encoding.
-#[derive(Debug, PartialEq, Eq)]
+/// The result of [`Outbox::encode`].
 pub enum Encoded {
-    /// More steps are needed. The key should not change until then.
-    Part,
     Whole,
+    /// [`Outbox::encode_more`] does the rest.
+    Part(Encoding),
     /// The key does not exist or has expired.
     Gone,
 }
@@ -75,7 +71,7 @@ pub struct Outbox {
     pub(in crate::migration) slots: SlotSet,
     peer: Peer,
     dirty: HashSet<Key>,
-    /// The followed keys, with the bytes that it took to send each. None of them is dirty.
+    /// The followed keys, with about the bytes that it takes to send each. None of them is dirty.
     followed: HashMap<Key, usize>,
     followed_bytes: usize,
     /// The commands for followed keys. They can still be dropped.
@@ -190,47 +186,59 @@ impl Outbox {
         !self.ready.is_empty()
     }
 
-    /// Begins to encode a key for the first time, or `again`. It counts as gone if it has expired before `now_ms`. `None`
-    /// if the key is taken care of: it is followed, or it was written before its first turn and goes with the dirty keys.
-    pub fn begin(&mut self, key: Key, again: bool, now_ms: u64) -> Option<Encoding> {
+    /// Adds a key to the next commands, for the first time or `again`. `entry` is its value, unless it is gone. Nothing is
+    /// added if the key is followed, or if it was written before its first turn and goes with the dirty keys.
+    pub fn encode(&mut self, key: Key, entry: Option<EntryRef<'_>>, again: bool) -> Encoded {
         if self.followed.contains_key(&key) || !again && self.dirty.contains(&key) {
-            return None;
+            return Encoded::Whole;
         }
+        self.dirty.remove(&key);
         // Some of them may be from when this key was followed.
         self.commit_changes();
         if mem::replace(&mut self.selected, key.0) != key.0 {
             self.ready.raw(&select(key.0));
         }
-        Some(Encoding { slot: key_slot(&key.1), key, now_ms, replaces: again, rewriter: None, bytes: 0 })
-    }
-
-    /// Adds a slice of the key to the next commands. If the key has changed since the last step, it starts over.
-    pub fn encode(&mut self, encoding: &mut Encoding, keys: &Databases) -> Encoded {
-        let Encoding { key, slot, now_ms, replaces, rewriter, bytes } = encoding;
-        if self.dirty.remove(key) {
-            (*replaces, *rewriter, *bytes) = (true, None, 0);
-        }
-        let is_alive = |entry: &EntryRef<'_>| entry.expire_at().is_none_or(|at_ms| at_ms >= *now_ms);
-        let entry = keys.get_in(key.0, *slot, &key.1).filter(is_alive);
         // A string begins with SET, which replaces any value.
-        if mem::take(replaces) && entry.is_none_or(|entry| entry.string().is_none()) {
+        if again && entry.is_none_or(|entry| entry.string().is_none()) {
             CommandBuilder::of("SET").bytes(&key.1).text("").write(&mut self.ready);
             CommandBuilder::of("GETDEL").bytes(&key.1).write(&mut self.ready);
         }
         let Some(entry) = entry else { return Encoded::Gone };
-        let rewriter = rewriter.get_or_insert_with(if self.peer == Peer::Valkey {
-            Rewriter::for_valkey
-        } else {
-            Rewriter::default
-        });
-        let (before, slice) = (self.ready.len(), probe::limit(SLICE, 64));
-        let is_whole = rewriter.step(entry, slice, &mut self.ready);
-        self.ready.limit_slack();
-        *bytes += self.ready.len() - before;
-        if is_whole && *bytes > slice {
-            self.followed.insert(key.clone(), *bytes);
-            self.followed_bytes += *bytes;
+        let mut rewriter =
+            if self.peer == Peer::Valkey { Rewriter::for_valkey() } else { Rewriter::default() };
+        let (bytes, is_whole) = self.add_slice(&mut rewriter, entry);
+        if is_whole {
+            if bytes > slice() {
+                self.follow(key, bytes);
+            }
+            return Encoded::Whole;
         }
-        if is_whole { Encoded::Whole } else { Encoded::Part }
+        probe::mark(Mark::ExportFreezesKey);
+        let value = Frozen::of(entry);
+        self.follow(key.clone(), bytes.max(value.bytes()));
+        Encoded::Part(Encoding { key, value, rewriter, bytes })
+    }
+
+    /// Adds the next slice of a large key. Returns whether it is complete.
+    pub fn encode_more(&mut self, encoding: &mut Encoding) -> bool {
+        let (bytes, is_whole) = self.add_slice(&mut encoding.rewriter, encoding.value.view());
+        encoding.bytes += bytes;
+        if self.followed.get(&encoding.key).is_some_and(|estimate| *estimate < encoding.bytes) {
+            self.follow(encoding.key.clone(), encoding.bytes);
+        }
+        is_whole
+    }
+
+    /// Returns the number of added bytes, and whether the key is complete.
+    fn add_slice(&mut self, rewriter: &mut Rewriter, entry: EntryRef<'_>) -> (usize, bool) {
+        let before = self.ready.len();
+        let is_whole = rewriter.step(entry, slice(), &mut self.ready);
+        self.ready.limit_slack();
+        (self.ready.len() - before, is_whole)
+    }
+
+    fn follow(&mut self, key: Key, bytes: usize) {
+        self.followed_bytes += bytes;
+        self.followed_bytes -= self.followed.insert(key, bytes).unwrap_or(0);
     }
 }

@@ -4,17 +4,17 @@ use std::cell::RefCell;
 use std::time::Instant;
 
 use base::probe::{self, Mark};
-use base::{NodeId, Slot};
+use base::{NodeId, Slot, key_slot};
 use bytes::Bytes;
 use runtime::{clock, executor};
-use store::DbIndex;
+use store::{DbIndex, Type};
 
 use crate::core::Core;
 use crate::eviction;
 use crate::migration::atomic::export::{await_scripts, with_export_outbox};
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
-use crate::migration::atomic::outbox::{Encoded, Encoding, Key, Outbox, Peer};
+use crate::migration::atomic::outbox::{Encoded, Key, Outbox, Peer};
 use crate::migration::atomic::to_redis::{MAY_LACK_JSON, ONLY_FIRST_DATABASE};
 use crate::migration::wire::SEND;
 use crate::scheduler::BACKGROUND_SLICE;
@@ -92,7 +92,7 @@ impl<'a> Sender<'a> {
 
     async fn encode_again(&mut self, keys: impl IntoIterator<Item = Key>) -> Result<(), MigrationError> {
         for key in keys {
-            self.encode_key(key, true).await?;
+            self.encode_key(key, true, false).await?;
             if self.slice.elapsed() >= BACKGROUND_SLICE {
                 self.end_slice().await;
             }
@@ -128,7 +128,7 @@ impl<'a> Sender<'a> {
     async fn send_changes(&mut self) -> Result<Vec<Key>, MigrationError> {
         let mut gone = Vec::new();
         for key in self.with_outbox(|outbox, _| outbox.take_dirty())? {
-            if self.send_key(key.clone(), true).await? == Encoded::Gone {
+            if !self.send_key(key.clone(), true).await? {
                 probe::mark(Mark::ExportSendsDeletion);
                 gone.push(key);
             }
@@ -159,54 +159,60 @@ impl<'a> Sender<'a> {
         next
     }
 
-    /// Sends the present value of a key, for the first time or `again`.
-    async fn send_key(&mut self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
-        let encoded = self.encode_key(key, again).await?;
+    /// Sends the present value of a key, for the first time or `again`. Returns false if it is gone.
+    async fn send_key(&mut self, key: Key, again: bool) -> Result<bool, MigrationError> {
+        let exists = self.encode_key(key, again, true).await?;
         self.send_ready().await?;
-        Ok(encoded)
+        Ok(exists)
     }
 
-    async fn encode_key(&self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
+    /// Returns false if the key is gone. If this `may_send`, the slices of a large key do not pile up in memory.
+    async fn encode_key(&mut self, key: Key, again: bool, may_send: bool) -> Result<bool, MigrationError> {
+        let mut encoding = match self.begin_key(key, again)? {
+            Encoded::Whole => return Ok(true),
+            Encoded::Gone => return Ok(false),
+            Encoded::Part(encoding) => encoding,
+        };
+        let rest = async {
+            while !self.with_outbox(|outbox, _| outbox.encode_more(&mut encoding))? {
+                if may_send {
+                    self.queue_ready().await?;
+                    self.link.flush().await?;
+                }
+                self.end_slice().await;
+            }
+            Ok(true)
+        };
+        let outcome = rest.await;
+        encoding.release(self.core.borrow_mut().data.garbage_mut());
+        outcome
+    }
+
+    fn begin_key(&self, key: Key, again: bool) -> Result<Encoded, MigrationError> {
         if key.0 != 0 && self.with_outbox(|outbox, _| outbox.peer())? == Peer::Redis {
             return Err(MigrationError::Failed(ONLY_FIRST_DATABASE.into()));
         }
         // A sibling gets expired keys too, because the replicas of the process wait for their deletion.
         let now_ms = if self.to_sibling { 0 } else { clock::unix_ms() };
-        let begun = self.with_outbox(|outbox, _| outbox.begin(key, again, now_ms))?;
-        let Some(mut encoding) = begun else { return Ok(Encoded::Whole) };
-        match self.encode(&mut encoding)? {
-            Encoded::Part => self.encode_rest(&mut encoding).await,
-            encoded => Ok(encoded),
-        }
+        self.with_outbox(|outbox, keys| {
+            let entry = keys.get_in(key.0, key_slot(&key.1), &key.1);
+            if outbox.peer() == Peer::Redis && entry.is_some_and(|entry| entry.value_type() == Type::Json) {
+                return Err(MigrationError::Failed(MAY_LACK_JSON.into()));
+            }
+            let entry = entry.filter(|entry| entry.expire_at().is_none_or(|at_ms| at_ms >= now_ms));
+            Ok(outbox.encode(key, entry, again))
+        })?
     }
 
-    fn encode(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
-        if self.with_outbox(|outbox, keys| outbox.peer() == Peer::Redis && encoding.is_json(keys))? {
-            return Err(MigrationError::Failed(MAY_LACK_JSON.into()));
-        }
-        self.with_outbox(|outbox, keys| outbox.encode(encoding, keys))
-    }
-
-    /// Holds the writes to a large key until all of it is encoded. They do not wait for the network or the target.
-    async fn encode_rest(&self, encoding: &mut Encoding) -> Result<Encoded, MigrationError> {
-        probe::mark(Mark::ExportHoldsKey);
-        let (slot, held) = (encoding.slot, [encoding.key.1.clone()]);
-        self.core.borrow_mut().migration.migrate.migrating_keys.add(slot, &held);
-        let mut encoded = Ok(Encoded::Part);
-        while matches!(encoded, Ok(Encoded::Part)) {
-            executor::yield_now().await;
-            encoded = self.encode(encoding);
-        }
-        let core = &mut *self.core.borrow_mut();
-        core.migration.migrate.migrating_keys.remove(slot, &held);
-        core.resume_paused();
-        core.serve_blocked();
-        encoded
-    }
-
-    /// Hands the encoded commands to the link. At the end of a time slice, it flushes the link and lets clients run.
-    /// Flushing also limits how much the target receives at once, so that its clients are served, too.
+    /// Hands the encoded commands to the link. The last one must be complete, because a keepalive may follow.
     async fn send_ready(&mut self) -> Result<(), MigrationError> {
+        self.queue_ready().await?;
+        Ok(self.link.end_commands().await?)
+    }
+
+    /// Hands the encoded bytes to the link. At the end of a time slice, it flushes the link and lets clients run.
+    /// Flushing also limits how much the target receives at once, so that its clients are served, too.
+    async fn queue_ready(&mut self) -> Result<(), MigrationError> {
         let mut has_more = true;
         while has_more {
             let (core, name, queue) = (self.core, self.name, self.link.queue());
@@ -214,8 +220,6 @@ impl<'a> Sender<'a> {
                 core.borrow_mut().migration.exports.outbox(name)?.take_ready(probe::limit(SEND, 256), queue);
             if has_more {
                 self.link.flush().await?;
-            } else {
-                self.link.end_commands().await?;
             }
             if self.slice.elapsed() >= BACKGROUND_SLICE {
                 self.link.flush().await?;

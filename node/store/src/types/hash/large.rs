@@ -6,7 +6,7 @@
 //!
 //! The safety of this module relies on an invariant: every element of `order` refers to a field in `fields`,
 //! with its current expiry and address. Only this module changes the two, and always together. Until the hash
-//! is drained, every field with an expiry is in `order`.
+//! is drained, every field with an expiry is in `order`. A frozen copy has only the first, which is all that saving needs.
 
 use std::collections::BTreeSet;
 use std::mem::ManuallyDrop;
@@ -18,7 +18,7 @@ use super::super::int::IntText;
 use super::FieldRef;
 use super::field::{Field, field_ref};
 use crate::slab::Mover;
-use crate::table::{Cursor, Item as _, Lookup, Table};
+use crate::table::{Cursor, Elements, Item as _, Lookup, Table};
 
 /// Number of fields used to estimate the memory of all fields.
 const MEMORY_SAMPLES: usize = 16;
@@ -38,16 +38,20 @@ unsafe impl Sync for Address {}
 /// A hash stored as a table.
 #[derive(Default)]
 pub(super) struct Large {
-    fields: Table<Field>,
+    fields: Elements<Field>,
     order: BTreeSet<(u64, Address)>,
 }
 
 impl Large {
     pub(super) fn with_capacity(len: usize) -> Large {
-        Large { fields: Table::with_capacity(len), order: BTreeSet::new() }
+        Large { fields: Table::with_capacity(len).into(), order: BTreeSet::new() }
     }
 
-    pub(super) fn table(&self) -> &Table<Field> {
+    pub(super) fn freeze(&self) -> Large {
+        Large { fields: self.fields.freeze(), order: self.order.first().copied().into_iter().collect() }
+    }
+
+    pub(super) fn table(&self) -> &Elements<Field> {
         &self.fields
     }
 
@@ -85,11 +89,17 @@ impl Large {
         value: &[u8],
         expiry: impl FnOnce(Option<FieldRef<'_>>) -> Option<u64>,
     ) {
-        match self.fields.lookup(name) {
+        // SAFETY: a field that the keeper needs is replaced, and given to it.
+        let (found, keeper) = unsafe { self.fields.lookup(name) };
+        match found {
             Lookup::Found(mut field) => {
                 let before = entry(&field);
                 let expiry = expiry(Some(field.as_ref()));
-                field.update(|field| field.change(value, expiry));
+                if keeper.needs(&field) {
+                    keeper.discard(field.replace(Field::new(name, value, expiry)));
+                } else {
+                    field.update(|field| field.change(value, expiry));
+                }
                 let after = entry(&field);
                 reorder(&mut self.order, before, after);
             }
@@ -103,20 +113,14 @@ impl Large {
 
     /// Sets or clears the expiry of a field. Returns false if the field does not exist.
     pub(super) fn set_expiry(&mut self, name: &[u8], expiry: Option<u64>) -> bool {
-        let Some(mut field) = self.fields.get_mut(name) else { return false };
-        let before = entry(&field);
-        let value = field.value().to_vec();
-        field.update(|field| field.change(&value, expiry));
-        let after = entry(&field);
-        reorder(&mut self.order, before, after);
+        let Some(value) = self.fields.get(name).map(|field| field.value().to_vec()) else { return false };
+        self.set(name, &value, |_| expiry);
         true
     }
 
     /// Removes a field. Returns false if it does not exist.
     pub(super) fn remove(&mut self, name: &[u8]) -> bool {
-        let Some(field) = self.fields.remove(name) else { return false };
-        reorder(&mut self.order, entry(&field), None);
-        true
+        self.fields.remove(name, |field| reorder(&mut self.order, entry(field), None)).is_some()
     }
 
     /// The earliest expiry of all fields.

@@ -52,10 +52,24 @@ impl ValueType for Hash {
         }
     }
 
+    fn freeze(&self) -> Hash {
+        match &self.0 {
+            Form::Packed(_) => self.clone(),
+            Form::Large(large) => Hash(Form::Large(Box::new(large.freeze()))),
+        }
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        match &self.0 {
+            Form::Packed(_) => total,
+            Form::Large(large) => large.table().unshared_bytes(total),
+        }
+    }
+
     fn prefetch(&self) -> Option<&dyn Prefetch> {
         match &self.0 {
             Form::Packed(packed) => packed.prefetch(),
-            Form::Large(large) => return Some(large.table()),
+            Form::Large(large) => return Some(&**large.table()),
         }
         None
     }

@@ -7,6 +7,8 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use base::shared::Shared;
+
 use super::super::Limits;
 use super::super::listpack::{Item, Listpack};
 use super::compressed::CompressedNode;
@@ -64,7 +66,7 @@ impl Rules {
 #[derive(Clone)]
 pub(super) struct Node {
     count: u32,
-    body: Body,
+    body: Shared<Body>,
 }
 
 #[derive(Clone)]
@@ -82,25 +84,30 @@ impl Node {
         }
         let mut listpack = Listpack::new();
         listpack.push_back(value);
-        Node { count: 1, body: Body::Packed(listpack) }
+        Node { count: 1, body: Shared::new(Body::Packed(listpack)) }
     }
 
     pub(super) fn plain(value: Box<[u8]>) -> Node {
-        Node { count: 1, body: Body::Plain(value) }
+        Node { count: 1, body: Shared::new(Body::Plain(value)) }
     }
 
     pub(super) fn packed(listpack: Listpack) -> Node {
         let count = u32::try_from(listpack.len()).expect("a listpack has below 2^32 bytes");
-        Node { count, body: Body::Packed(listpack) }
+        Node { count, body: Shared::new(Body::Packed(listpack)) }
     }
 
     pub(super) fn count(&self) -> usize {
         self.count as usize
     }
 
+    /// Whether a copy of the list has the same elements in memory.
+    pub(super) fn is_shared(&self) -> bool {
+        self.body.is_shared()
+    }
+
     /// The elements, for reading. `None` for a plain node.
     pub(super) fn listpack(&self) -> Option<Cow<'_, Listpack>> {
-        match &self.body {
+        match &*self.body {
             Body::Packed(listpack) => Some(Cow::Borrowed(listpack)),
             Body::Compressed(pressed) => Some(Cow::Owned(pressed.listpack())),
             Body::Plain(_) => None,
@@ -109,7 +116,7 @@ impl Node {
 
     /// The only element of a plain node. `None` for other nodes.
     pub(super) fn as_plain(&self) -> Option<&[u8]> {
-        match &self.body {
+        match &*self.body {
             Body::Plain(own) => Some(own),
             _ => None,
         }
@@ -117,16 +124,12 @@ impl Node {
 
     /// Converts the node to a listpack. `None` for a plain node.
     pub(super) fn into_listpack(self) -> Option<Listpack> {
-        match self.body {
-            Body::Packed(listpack) => Some(listpack),
-            Body::Compressed(pressed) => Some(pressed.listpack()),
-            Body::Plain(_) => None,
-        }
+        self.listpack().map(Cow::into_owned)
     }
 
     /// Size in bytes of the uncompressed listpack. `None` for a plain node.
     pub(super) fn listpack_bytes(&self) -> Option<usize> {
-        match &self.body {
+        match &*self.body {
             Body::Packed(listpack) => Some(listpack.byte_len()),
             Body::Compressed(pressed) => Some(pressed.uncompressed_len()),
             Body::Plain(_) => None,
@@ -135,17 +138,17 @@ impl Node {
 
     /// Compresses the node if that saves enough memory.
     pub(super) fn compress(&mut self) {
-        if let Body::Packed(listpack) = &self.body
+        if let Body::Packed(listpack) = &*self.body
             && let Some(pressed) = CompressedNode::of(listpack)
         {
-            self.body = Body::Compressed(pressed);
+            self.body = Shared::new(Body::Compressed(pressed));
         }
     }
 
     /// Decompresses the node if it is compressed.
     pub(super) fn decompress(&mut self) {
-        if let Body::Compressed(pressed) = &self.body {
-            self.body = Body::Packed(pressed.listpack());
+        if let Body::Compressed(pressed) = &*self.body {
+            self.body = Shared::new(Body::Packed(pressed.listpack()));
         }
     }
 
@@ -179,9 +182,9 @@ impl Node {
     /// Replaces the element at `offset`. Returns false if this kind of node cannot hold `value`.
     pub(super) fn replace(&mut self, offset: usize, value: &[u8], rules: Rules) -> bool {
         let large = rules.is_large(value.len());
-        if let Body::Plain(own) = &mut self.body {
+        if self.as_plain().is_some() {
             if large {
-                *own = value.into();
+                *self = Node::plain(value.into());
             }
             return large;
         }
@@ -207,17 +210,18 @@ impl Node {
         if limit == 0 {
             return 0;
         }
-        let removed = match &mut self.body {
-            Body::Packed(listpack) => remove_equal(listpack, probe, limit, from),
-            Body::Compressed(pressed) => {
-                let mut listpack = pressed.listpack();
+        let removed = match &*self.body {
+            Body::Plain(own) => usize::from(probe.is(Item::Str(own))),
+            Body::Packed(_) if !self.is_shared() => remove_equal(self.listpack_mut(), probe, limit, from),
+            // A node without a match stays compressed or shared.
+            _ => {
+                let mut listpack = self.listpack().expect("it is not plain").into_owned();
                 let removed = remove_equal(&mut listpack, probe, limit, from);
                 if removed > 0 {
-                    self.body = Body::Packed(listpack);
+                    self.body = Shared::new(Body::Packed(listpack));
                 }
                 removed
             }
-            Body::Plain(own) => usize::from(probe.is(Item::Str(own))),
         };
         self.count -= removed as u32;
         removed
@@ -230,7 +234,7 @@ impl Node {
         let tail = listpack.split_off(pos);
         let count = self.count - offset as u32;
         self.count = offset as u32;
-        Node { count, body: Body::Packed(tail) }
+        Node { count, body: Shared::new(Body::Packed(tail)) }
     }
 
     /// Appends the elements of the `next` node if the rules allow a single node for both. Returns whether they do.
@@ -248,7 +252,7 @@ impl Node {
     }
 
     pub(super) fn as_ref(&self) -> NodeRef<'_> {
-        match &self.body {
+        match &*self.body {
             Body::Packed(listpack) => NodeRef::Packed(listpack),
             Body::Compressed(pressed) => NodeRef::Compressed(pressed),
             Body::Plain(own) => NodeRef::Plain(own),
@@ -257,7 +261,7 @@ impl Node {
 
     /// Bytes of allocated memory, without this value itself.
     pub(super) fn memory_bytes(&self) -> usize {
-        match &self.body {
+        match &*self.body {
             Body::Packed(listpack) => listpack.memory_bytes(),
             Body::Compressed(pressed) => pressed.memory_bytes(),
             Body::Plain(own) => own.len(),
@@ -267,7 +271,7 @@ impl Node {
     /// The listpack of a node that is not plain, decompressed for modification.
     fn listpack_mut(&mut self) -> &mut Listpack {
         self.decompress();
-        match &mut self.body {
+        match &mut *self.body {
             Body::Packed(listpack) => listpack,
             Body::Compressed(_) => unreachable!("it was opened above"),
             Body::Plain(_) => unreachable!("a plain node accepts nothing and has nothing to cut"),
@@ -276,7 +280,8 @@ impl Node {
 
     /// Moves the allocation if `mover` wants that.
     pub(super) fn defragment(&mut self, mover: &mut Mover) {
-        match &mut self.body {
+        let Some(body) = mover.shared(&mut self.body) else { return };
+        match body {
             Body::Packed(listpack) => listpack.defragment(mover),
             Body::Compressed(compressed) => compressed.defragment(mover),
             Body::Plain(bytes) if mover.wants_value(&bytes[..]) => *bytes = bytes.clone(),

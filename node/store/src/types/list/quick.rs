@@ -1,7 +1,7 @@
 //! Quicklists: long lists as a deque of nodes.
 //!
 //! Redis links the nodes in both directions and follows the links to find an index. Here, the nodes are
-//! adjacent in a deque, together with their element counts. So finding an index reads 24 contiguous bytes per
+//! adjacent in a deque, together with their element counts. So finding an index reads 16 contiguous bytes per
 //! skipped node, and nodes need no links. Operations at both ends are O(1). Inserting or removing a node in
 //! the middle moves at most half of the deque's entries. With nodes of 8 KiB, that costs less than the work
 //! on the node itself.

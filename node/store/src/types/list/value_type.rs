@@ -1,5 +1,7 @@
 //! Lists as a type of value. They are saved node by node, as a quicklist.
 
+use base::shared::estimate_bytes;
+
 use super::quick::Quicklist;
 use super::{List, NodeRef, Side};
 use crate::serialize::decode::{CollectionLoader, LoadContext, Loaded, listpack};
@@ -46,6 +48,15 @@ impl ValueType for List {
             Form::Packed(listpack) => listpack.memory_bytes(),
             Form::Large(quick) => size_of::<Quicklist>() + quick.memory_bytes(),
         }
+    }
+
+    fn freeze(&self) -> List {
+        self.clone()
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        let Form::Large(quick) = self.0.get() else { return total };
+        estimate_bytes(total, quick.nodes().len(), |at| !quick.nodes()[at].is_shared())
     }
 
     fn prefetch(&self) -> Option<&dyn Prefetch> {

@@ -20,7 +20,7 @@ use super::distinct::all_differ;
 use super::int::{self, IntText};
 use super::intset::IntSet;
 use super::listpack::{Builder, Corrupt, ForwardListpack, Item, Listpack};
-use crate::table::{Cursor, Lookup, Table};
+use crate::table::{Cursor, Elements, Lookup, Table};
 
 /// Maximum number of members of an intset, whatever the configuration says. As in Redis, its size must fit 32 bits.
 const INTSET_ENTRIES_MAX: usize = 1 << 30;
@@ -33,7 +33,7 @@ pub enum Set {
     /// Encoding `listpack`. A dump converts it with [`ForwardListpack::repack`].
     Packed(ForwardListpack),
     /// Encoding `hashtable`.
-    Table(Box<Table<Blob>>),
+    Table(Box<Elements<Blob>>),
 }
 
 const _: () = assert!(size_of::<Set>() == 16);
@@ -57,7 +57,7 @@ impl Set {
 
     /// An empty set with encoding `hashtable` and room for `len` members.
     pub fn large(len: usize) -> Set {
-        Set::Table(Box::new(Table::with_capacity(len)))
+        Set::Table(Box::new(Table::with_capacity(len).into()))
     }
 
     /// This empty set with `members`, which all differ, in the encoding that adding them one by one gives.
@@ -209,7 +209,7 @@ impl Set {
                 let found = members.find(member.as_bytes(&mut IntText::default()), 0);
                 found.map(|pos| members.remove(pos)).is_some()
             }
-            Set::Table(table) => table.remove(member.as_bytes(&mut IntText::default())).is_some(),
+            Set::Table(table) => table.remove(member.as_bytes(&mut IntText::default()), |_| ()).is_some(),
         }
     }
 
@@ -280,9 +280,9 @@ impl Set {
     }
 
     /// Converts the set to a table if necessary and returns the table.
-    fn make_table(&mut self) -> &mut Table<Blob> {
+    fn make_table(&mut self) -> &mut Elements<Blob> {
         if !matches!(self, Set::Table(_)) {
-            let mut table = Box::new(Table::with_capacity(self.len()));
+            let mut table = Box::new(Elements::from(Table::with_capacity(self.len())));
             for member in self.iter() {
                 add_to(&mut table, member.as_bytes(&mut IntText::default()));
             }
@@ -294,8 +294,9 @@ impl Set {
 }
 
 /// Adds `member` to a table. Returns true if it is new.
-fn add_to(table: &mut Table<Blob>, member: &[u8]) -> bool {
-    match table.lookup(member) {
+fn add_to(table: &mut Elements<Blob>, member: &[u8]) -> bool {
+    // SAFETY: no member is changed or removed.
+    match unsafe { table.lookup(member) }.0 {
         Lookup::Found(_) => false,
         Lookup::Vacant(vacancy) => {
             vacancy.insert(Blob::concat(&[member]), false);

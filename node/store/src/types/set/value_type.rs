@@ -8,7 +8,7 @@ use crate::serialize::reader::{Read, ReadError, Reader, Text};
 use crate::serialize::rewrite::{ElementWriter, items_max};
 use crate::serialize::writer::Writer;
 use crate::slab::Mover;
-use crate::table::{Cursor, Prefetch, Table};
+use crate::table::{Cursor, Elements, Prefetch};
 use crate::types::blob::Blob;
 use crate::types::int::IntText;
 use crate::types::intset::IntSet;
@@ -55,8 +55,22 @@ impl ValueType for Set {
                     .iter()
                     .take(MEMORY_SAMPLES)
                     .fold((0, 0), |(count, bytes), member| (count + 1, bytes + member.allocated()));
-                size_of::<Table<Blob>>() + table.memory_bytes() + bytes * table.len() / count.max(1)
+                size_of::<Elements<Blob>>() + table.memory_bytes() + bytes * table.len() / count.max(1)
             }
+        }
+    }
+
+    fn freeze(&self) -> Set {
+        match self {
+            Set::Table(table) => Set::Table(Box::new(table.freeze())),
+            _ => self.clone(),
+        }
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        match self {
+            Set::Table(table) => table.unshared_bytes(total),
+            _ => total,
         }
     }
 
@@ -64,7 +78,7 @@ impl ValueType for Set {
         match self {
             Set::Ints(ints) => ints.prefetch(),
             Set::Packed(packed) => packed.prefetch(),
-            Set::Table(table) => return Some(&**table),
+            Set::Table(table) => return Some(&***table),
         }
         None
     }

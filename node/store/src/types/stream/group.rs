@@ -10,7 +10,8 @@
 
 use super::id::StreamId;
 use super::log::{Counters, Log};
-use std::collections::{BTreeMap, BTreeSet};
+use base::shared::{SharedMap, SharedSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Identifies a consumer within its group, until the consumer is deleted.
@@ -46,7 +47,7 @@ pub struct Consumer {
     pub seen_at_ms: u64,
     /// Time when it last received an entry (Unix time in ms). None if it never did.
     pub active_at_ms: Option<u64>,
-    pending: BTreeSet<StreamId>,
+    pending: SharedSet<StreamId>,
 }
 
 impl Consumer {
@@ -61,7 +62,7 @@ impl Consumer {
     }
 
     /// The IDs of entries that were delivered to this consumer and not acknowledged yet.
-    pub fn pending(&self) -> &BTreeSet<StreamId> {
+    pub fn pending(&self) -> &SharedSet<StreamId> {
         &self.pending
     }
 }
@@ -73,9 +74,9 @@ pub struct Group {
     pub last_id: StreamId,
     /// Number of entries of the stream up to `last_id`, including deleted ones. None if unknown.
     pub entries_read: Option<u64>,
-    pending: BTreeMap<StreamId, Pending>,
+    pending: SharedMap<StreamId, Pending>,
     /// The pending entries by the time of their last delivery. Kept only after [`Group::longest_pending`] was used.
-    by_time: Option<BTreeSet<(u64, StreamId)>>,
+    by_time: Option<SharedSet<(u64, StreamId)>>,
     names: BTreeMap<Arc<[u8]>, ConsumerId>,
     /// Indexed by [`ConsumerId`]. None for deleted consumers.
     consumers: Vec<Option<Consumer>>,
@@ -90,7 +91,7 @@ impl Group {
     }
 
     /// The pending entries of all consumers.
-    pub fn pending(&self) -> &BTreeMap<StreamId, Pending> {
+    pub fn pending(&self) -> &SharedMap<StreamId, Pending> {
         &self.pending
     }
 
@@ -118,7 +119,7 @@ impl Group {
 
     /// Whether the entry is yet to be delivered or acknowledged.
     pub fn needs(&self, entry: StreamId) -> bool {
-        entry > self.last_id || self.pending.contains_key(&entry)
+        entry > self.last_id || self.pending.get(&entry).is_some()
     }
 
     /// The entries last delivered at `until_ms` or before, oldest first.
@@ -133,7 +134,9 @@ impl Group {
         if let Some(before) = before {
             by_time.remove(&(before.delivered_at_ms, entry));
         }
-        by_time.extend(after.map(|after| (after.delivered_at_ms, entry)));
+        if let Some(after) = after {
+            by_time.insert((after.delivered_at_ms, entry));
+        }
     }
 
     /// The ID of the consumer with this name.
@@ -157,8 +160,12 @@ impl Group {
             return None;
         }
         let name: Arc<[u8]> = name.into();
-        let consumer =
-            Consumer { name: name.clone(), seen_at_ms: now_ms, active_at_ms: None, pending: BTreeSet::new() };
+        let consumer = Consumer {
+            name: name.clone(),
+            seen_at_ms: now_ms,
+            active_at_ms: None,
+            pending: SharedSet::default(),
+        };
         let id = self.free.pop().unwrap_or_else(|| {
             self.consumers.push(None);
             ConsumerId(u32::try_from(self.consumers.len() - 1).expect("fewer than 2^32 consumers"))
@@ -173,7 +180,7 @@ impl Group {
         let id = self.names.remove(name)?;
         let consumer = self.consumers[id.0 as usize].take()?;
         self.free.push(id);
-        for entry in &consumer.pending {
+        for entry in consumer.pending.iter() {
             let before = self.pending.remove(entry);
             self.reorder(*entry, before, None);
         }
@@ -244,13 +251,10 @@ impl Group {
         let names = super::tree_bytes::<Arc<[u8]>, ConsumerId>(self.names.len());
         let slots = self.consumers.capacity() * size_of::<Option<Consumer>>();
         let own = |consumer: &Consumer| {
-            consumer.name.len()
-                + 2 * size_of::<usize>()
-                + super::tree_bytes::<StreamId, ()>(consumer.pending.len())
+            consumer.name.len() + 2 * size_of::<usize>() + size_of::<StreamId>() * consumer.pending.len()
         };
-        let pending = super::tree_bytes::<StreamId, Pending>(self.pending.len());
-        let by_time =
-            super::tree_bytes::<(u64, StreamId), ()>(self.by_time.as_ref().map_or(0, BTreeSet::len));
+        let pending = size_of::<(StreamId, Pending)>() * self.pending.len();
+        let by_time = size_of::<(u64, StreamId)>() * self.by_time.as_ref().map_or(0, SharedSet::len);
         pending + by_time + names + slots + self.consumers().map(own).sum::<usize>()
     }
 

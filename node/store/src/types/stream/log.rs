@@ -1,8 +1,8 @@
-//! The entries of a stream: a tree of nodes ordered by ID, and the counters.
+//! The entries of a stream: a map of nodes ordered by ID, and the counters.
 //!
 //! Entries are only added at the end. So a node is filled once and only loses entries later. It keeps its ID
-//! as its key, even if its first entry is deleted. Adding, trimming from the front and deleting take
-//! logarithmic time and do not move other entries.
+//! as its key, even if its first entry is deleted. Adding, trimming from the front and deleting do not
+//! move other entries.
 //!
 //! The IDs of live entries are ascending. The IDs of deleted entries may not be, because XSETID can set the
 //! last ID back below them. So searches must skip deleted entries before they compare IDs.
@@ -16,10 +16,15 @@ use super::super::listpack::Listpack;
 use super::id::{NewId, StreamId};
 use super::node::{Entry, Node};
 use crate::slab::Mover;
-use std::collections::BTreeMap;
+use base::shared::{Shared, SharedMap};
 
 /// Maximum size in bytes of the fields and values of an entry, and of a node, whatever the configuration says.
 const NODE_MAX_BYTES: usize = 1 << 30;
+
+/// The bytes of the entry of a node in the map, and of its box.
+const NODE_OVERHEAD: usize = 56;
+
+const FOUND: &str = "the node was just found or added";
 
 /// The reason why an entry cannot be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -74,7 +79,7 @@ pub struct Counters {
 /// The entries of a stream and their counters.
 #[derive(Clone, Default)]
 pub struct Log {
-    nodes: BTreeMap<StreamId, Node>,
+    nodes: SharedMap<StreamId, Shared<Node>>,
     /// Total allocated memory of the nodes in bytes.
     node_bytes: usize,
     counters: Counters,
@@ -130,12 +135,17 @@ impl Log {
 
     /// The IDs of the nodes.
     pub fn node_ids(&self) -> impl ExactSizeIterator<Item = StreamId> {
-        self.nodes.keys().copied()
+        self.nodes.iter().map(|(base, _)| *base)
     }
 
-    /// Bytes of allocated memory, without this value itself. The memory of tree nodes is an estimate.
+    /// Bytes of allocated memory, without this value itself.
     pub fn memory_bytes(&self) -> usize {
-        self.node_bytes + super::tree_bytes::<StreamId, Node>(self.nodes.len())
+        self.node_bytes + self.nodes.len() * NODE_OVERHEAD
+    }
+
+    /// See [`ValueType::unshared_bytes`](crate::ValueType::unshared_bytes).
+    pub(super) fn unshared_bytes(&self, total: usize) -> usize {
+        self.nodes.unshared_bytes(total, Shared::is_shared)
     }
 
     /// The ID that XADD assigns at `now_ms` (Unix time in ms).
@@ -177,10 +187,11 @@ impl Log {
             None => (id, true),
         };
         let base = if is_full { id } else { base };
-        let node = self.nodes.entry(base).or_insert_with(|| {
+        if is_full && self.nodes.get(&base).is_none() {
             let fields: Vec<&[u8]> = pairs.iter().step_by(2).map(AsRef::as_ref).collect();
-            Node::new(fields.into_iter())
-        });
+            self.nodes.insert(base, Shared::new(Node::new(fields.into_iter())));
+        }
+        let node = self.nodes.get_mut(&base).expect(FOUND);
         let before = if is_full { 0 } else { node.memory_bytes() };
         node.push(base, id, pairs);
         self.node_bytes = self.node_bytes - before + node.memory_bytes();
@@ -254,8 +265,7 @@ impl Log {
     /// If `limit` is not 0, at most that many entries are removed.
     pub fn trim(&mut self, to: Trim, is_approximate: bool, limit: u64) -> u64 {
         let before = self.counters.length;
-        while let Some(first) = self.nodes.first_entry() {
-            let (base, node) = (*first.key(), first.get());
+        while let Some((&base, node)) = self.nodes.first_key_value() {
             let live = node.live() as u64;
             let removed = before - self.counters.length;
             let goes_whole = match to {
@@ -268,11 +278,12 @@ impl Log {
             }
             if !goes_whole {
                 if !is_approximate {
-                    self.trim_first_node(to);
+                    self.trim_first_node(base, to);
                 }
                 break;
             }
-            self.node_bytes -= first.remove().memory_bytes();
+            self.node_bytes -= node.memory_bytes();
+            self.nodes.pop_first();
             self.counters.length -= live;
         }
         let removed = before - self.counters.length;
@@ -286,7 +297,8 @@ impl Log {
     /// ends with the first node that a plain trim would not remove whole.
     pub fn trim_if(&mut self, to: Trim, limit: u64, mut may_go: impl FnMut(StreamId) -> bool) -> u64 {
         let (before, mut from) = (self.counters.length, Some(StreamId::MIN));
-        while let Some((&base, node)) = from.and_then(|from| self.nodes.range_mut(from..).next()) {
+        while let Some((&base, _)) = from.and_then(|from| self.nodes.range(from..).next()) {
+            let node = self.nodes.get_mut(&base).expect(FOUND);
             let (length, live) = (self.counters.length, node.live() as u64);
             if limit > 0 && before - length + live > limit {
                 break;
@@ -370,13 +382,14 @@ impl Log {
 
     #[cfg(test)]
     pub(super) fn check_listpack_lengths(&self) {
-        for (&base, node) in &self.nodes {
+        for (&base, node) in self.nodes.iter() {
             assert_eq!(node.listpack_len(), node.to_listpack(base).byte_len());
         }
     }
 
     fn delete_one(&mut self, id: StreamId) -> bool {
-        let Some((&base, node)) = self.nodes.range_mut(..=id).next_back() else { return false };
+        let Some((&base, _)) = self.nodes.range(..=id).next_back() else { return false };
+        let node = self.nodes.get_mut(&base).expect(FOUND);
         let entry = node.entries(base).find(|entry| entry.id >= id && !entry.is_deleted());
         let Some(entry) = entry.filter(|entry| entry.id == id) else { return false };
         let at = entry.place();
@@ -391,15 +404,13 @@ impl Log {
 
     /// Deletes single entries at the front of the first node. As in Redis, the node stays even if all its
     /// entries are deleted; this is visible in XINFO STREAM.
-    fn trim_first_node(&mut self, to: Trim) {
-        let Some(mut first) = self.nodes.first_entry() else { return };
-        let base = *first.key();
+    fn trim_first_node(&mut self, base: StreamId, to: Trim) {
+        let node = self.nodes.get_mut(&base).expect(FOUND);
         let excess = match to {
             Trim::MaxLen(max) => (self.counters.length - max) as usize,
             Trim::MinId(_) => usize::MAX,
         };
         let is_below = |id: StreamId| !matches!(to, Trim::MinId(min) if id >= min);
-        let node = first.get_mut();
         let doomed: Vec<_> = node
             .entries(base)
             .take_while(|entry| is_below(entry.id))
@@ -418,12 +429,16 @@ impl Log {
 
     /// Moves the first node from `from` on if `mover` wants that. Returns the ID of the next node, if there is one.
     pub(super) fn defragment(&mut self, from: StreamId, mover: &mut Mover) -> Option<StreamId> {
-        if from == StreamId::MIN && mover.wants_index(self.nodes.keys()) {
-            self.nodes = std::mem::take(&mut self.nodes).into_iter().collect();
+        if from == StreamId::MIN && mover.wants_index(self.nodes.iter().map(|(base, _)| base)) {
+            self.nodes = self.nodes.iter().map(|(base, node)| (*base, node.clone())).collect();
         }
-        let mut nodes = self.nodes.range_mut(from..);
-        nodes.next()?.1.defragment(mover);
-        nodes.next().map(|(id, _)| *id)
+        let (&base, _) = self.nodes.range(from..).next()?;
+        if !self.nodes.is_shared(&base)
+            && let Some(node) = mover.shared(self.nodes.get_mut(&base).expect(FOUND))
+        {
+            node.defragment(mover);
+        }
+        self.nodes.range(base..).nth(1).map(|(id, _)| *id)
     }
 }
 
@@ -451,7 +466,7 @@ impl LogBuilder {
         self.last = top.or(self.last);
         self.log.counters.length += node.live() as u64;
         self.log.node_bytes += node.memory_bytes();
-        self.log.nodes.insert(base, node);
+        self.log.nodes.insert(base, Shared::new(node));
         Ok(())
     }
 

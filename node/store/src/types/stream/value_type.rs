@@ -43,6 +43,14 @@ impl ValueType for Stream {
         size_of::<Parts>() + self.log.memory_bytes() + groups + own + producers
     }
 
+    fn freeze(&self) -> Stream {
+        self.clone()
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        self.log.unshared_bytes(total)
+    }
+
     fn prefetch(&self) -> Option<&dyn Prefetch> {
         None
     }

@@ -13,7 +13,7 @@ use std::ops::Range;
 use super::member::{Member, MemberRef};
 use super::tree::{self, Tree};
 use crate::slab::Mover;
-use crate::table::{Cursor, Lookup, Table};
+use crate::table::{Cursor, Elements, Lookup, Table};
 use crate::types::int::IntText;
 use crate::types::listpack::Item;
 
@@ -21,7 +21,7 @@ use crate::types::listpack::Item;
 #[derive(Default)]
 pub(super) struct Sorted {
     tree: Tree<MemberRef>,
-    table: Table<Member>,
+    table: Elements<Member>,
     /// Memory of all members in bytes.
     member_bytes: usize,
 }
@@ -45,10 +45,15 @@ impl Sorted {
             shared
         };
         let tree = Tree::of(&pairs.map(add).collect::<Vec<_>>());
-        Sorted { tree, table, member_bytes }
+        Sorted { tree, table: table.into(), member_bytes }
     }
 
-    pub(super) fn table(&self) -> &Table<Member> {
+    /// The frozen table keeps the members to which the clone of the tree points.
+    pub(super) fn freeze(&self) -> Sorted {
+        Sorted { tree: self.tree.clone(), table: self.table.freeze(), ..*self }
+    }
+
+    pub(super) fn table(&self) -> &Elements<Member> {
         &self.table
     }
 
@@ -63,7 +68,7 @@ impl Sorted {
 
     /// The rank that a member with this score has or would have.
     pub(super) fn rank_of(&self, member: &[u8], score: f64) -> usize {
-        self.tree.partition_point(|m, own_score| m.cmp(own_score, score, member) == Ordering::Less)
+        rank_in(&self.tree, member, score)
     }
 
     /// The number of members at the start for which `before(text, score)` returns true.
@@ -75,16 +80,19 @@ impl Sorted {
     /// Sets a member's score. `decide` gets the current score, or `None` if the member does not exist, and
     /// returns the new score, or `None` to change nothing.
     pub(super) fn update(&mut self, member: &[u8], decide: impl FnOnce(Option<f64>) -> Option<f64>) {
-        match self.table.lookup(member) {
-            Lookup::Found(own) => {
+        // SAFETY: a member that the keeper needs is replaced, and given to it.
+        let (found, keeper) = unsafe { self.table.lookup(member) };
+        match found {
+            Lookup::Found(mut own) => {
                 let old = own.score();
-                // SAFETY: this function does not free the member. The pointer stays in the tree, from which it is
-                // removed before the member is freed.
+                let Some(new) = decide(Some(old)).filter(|new| new.to_bits() != old.to_bits()) else {
+                    return;
+                };
+                let replaced = keeper.needs(&own).then(|| own.replace(Member::new(member, old)));
+                // SAFETY: the pointer is removed from the tree before the member is freed.
                 let shared = unsafe { own.share() };
-                match decide(Some(old)) {
-                    Some(new) if new.to_bits() != old.to_bits() => self.rescore(shared, member, old, new),
-                    _ => {}
-                }
+                self.rescore(shared, member, old, new);
+                replaced.into_iter().for_each(|member| keeper.discard(member));
             }
             Lookup::Vacant(vacancy) => {
                 let Some(score) = decide(None) else { return };
@@ -101,27 +109,32 @@ impl Sorted {
     fn rescore(&mut self, shared: MemberRef, member: &[u8], old: f64, new: f64) {
         let rank = self.rank_of(member, old);
         self.tree.remove(rank);
-        // SAFETY: `self` is borrowed exclusively, and the pointer is not in the tree at this point.
+        // SAFETY: `self` is borrowed exclusively, no frozen copy has the member, and it is not in the tree at this point.
         unsafe { shared.set_score(new) };
         self.tree.insert(self.rank_of(member, new), shared);
     }
 
     /// Removes a member and returns its score.
     pub(super) fn remove(&mut self, member: &[u8]) -> Option<f64> {
-        let own = self.table.remove(member)?;
-        self.member_bytes -= own.allocated();
-        // The member is dropped at the end of this function, so the tree may still read it here.
-        self.tree.remove(self.rank_of(member, own.score()));
-        Some(own.score())
+        self.table.remove(member, |own| {
+            self.member_bytes -= own.allocated();
+            // The member is dropped after this call, so the tree may still read it here.
+            self.tree.remove(rank_in(&self.tree, member, own.score()));
+            own.score()
+        })
     }
 
     /// Removes the members with these ranks.
     pub(super) fn remove_range(&mut self, ranks: Range<usize>) {
         let (table, member_bytes) = (&mut self.table, &mut self.member_bytes);
         self.tree.remove_range(ranks, |shared| {
-            // SAFETY: the member is in the table until this call removes it, and the text is not used afterwards.
-            let own = table.remove(unsafe { shared.text() }).expect("the table has all members of the tree");
+            // SAFETY: the member is in the table until it is removed below, and the text is not used afterwards. The
+            // keeper gets the member.
+            let (Lookup::Found(own), keeper) = (unsafe { table.lookup(shared.text()) }) else {
+                unreachable!("the table has all members of the tree")
+            };
             *member_bytes -= own.allocated();
+            keeper.discard(own.remove());
         });
     }
 
@@ -156,13 +169,17 @@ impl Sorted {
         }
         let next = self.table.defragment(cursor as u64, mover, |member, mover| {
             let Some(moved) = member.moved(mover) else { return };
-            let rank = self.tree.partition_point(|m, own| m.cmp(own, moved.score(), moved.text()).is_lt());
+            let rank = rank_in(&self.tree, moved.text(), moved.score());
             // SAFETY: the table owns the copy from here on, and the old member has left the tree before it is freed.
             self.tree.replace(rank, unsafe { moved.share() });
             *member = moved;
         });
         if next == 0 { IN_TREE } else { next.into() }
     }
+}
+
+fn rank_in(tree: &Tree<MemberRef>, member: &[u8], score: f64) -> usize {
+    tree.partition_point(|m, own_score| m.cmp(own_score, score, member) == Ordering::Less)
 }
 
 /// Iterator over members in order, from [`Sorted::range`].

@@ -15,7 +15,7 @@ use crate::slab::Mover;
 use crate::table::Prefetch;
 use crate::types::int::IntText;
 use crate::types::listpack::{Item, Listpack};
-use crate::types::packed_or::Form;
+use crate::types::packed_or::{Form, PackedOr};
 use crate::types::{Limits, ValueType};
 
 impl ValueType for Zset {
@@ -52,10 +52,24 @@ impl ValueType for Zset {
         }
     }
 
+    fn freeze(&self) -> Zset {
+        match self.0.get() {
+            Form::Packed(_) => self.clone(),
+            Form::Large(sorted) => Zset(PackedOr::large(Box::new(sorted.freeze()))),
+        }
+    }
+
+    fn unshared_bytes(&self, total: usize) -> usize {
+        match self.0.get() {
+            Form::Packed(_) => total,
+            Form::Large(sorted) => sorted.table().unshared_bytes(total),
+        }
+    }
+
     fn prefetch(&self) -> Option<&dyn Prefetch> {
         match self.0.get() {
             Form::Packed(packed) => packed.prefetch(),
-            Form::Large(sorted) => return Some(sorted.table()),
+            Form::Large(sorted) => return Some(&**sorted.table()),
         }
         None
     }

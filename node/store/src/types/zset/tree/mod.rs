@@ -30,6 +30,8 @@ mod tests;
 
 use std::ops::Range;
 
+use base::shared::Shared;
+
 pub(crate) use self::items::Items;
 use crate::slab::Mover;
 
@@ -41,6 +43,7 @@ const INNER_MAX: usize = 32;
 const STEP: usize = 8;
 
 /// A sequence of items with O(log n) access by position. See the module documentation.
+#[derive(Clone)]
 pub(crate) struct Tree<T> {
     root: Node<T>,
     len: usize,
@@ -55,11 +58,14 @@ pub(crate) trait Item: Copy {
     fn prefetch(self);
 }
 
+#[derive(Clone)]
 enum Node<T> {
     Leaf(Vec<T>),
-    Inner(Vec<Child<T>>),
+    /// Clones of a tree share these. Leaves are copied with their parent, which saves a pointer on the way to each.
+    Inner(Shared<Vec<Child<T>>>),
 }
 
+#[derive(Clone)]
 struct Child<T> {
     node: Node<T>,
     /// The first item of the subtree and its key, so that a search does not have to visit the child.
@@ -91,7 +97,9 @@ impl<T: Item> Tree<T> {
         while nodes.len() > 1 {
             let mut children = nodes.into_iter().map(Child::of);
             let parents = 0..children.len().div_ceil(INNER_MAX);
-            nodes = parents.map(|_| Node::Inner(children.by_ref().take(INNER_MAX).collect())).collect();
+            nodes = parents
+                .map(|_| Node::Inner(Shared::new(children.by_ref().take(INNER_MAX).collect())))
+                .collect();
         }
         nodes.pop().map_or_else(Tree::default, |root| Tree { root, len: items.len() })
     }
@@ -128,7 +136,7 @@ impl<T: Item> Tree<T> {
         };
         self.len += 1;
         if let Some(right) = self.root.insert(position, item, place) {
-            let left = std::mem::replace(&mut self.root, Node::Inner(Vec::with_capacity(2)));
+            let left = std::mem::replace(&mut self.root, Node::Inner(Shared::new(Vec::with_capacity(2))));
             if let Node::Inner(children) = &mut self.root {
                 children.extend([Child::of(left), Child::of(right)]);
             }
@@ -207,7 +215,11 @@ impl<T: Item> Tree<T> {
                     return Some(position - inside + items.len()).filter(|next| *next < self.len);
                 }
                 Node::Inner(children) => {
+                    if children.is_shared() {
+                        return None;
+                    }
                     if inside == 0 {
+                        mover.shared(children);
                         mover.vector(children);
                     }
                     let (index, at) = find_child(children, inside, |at, count| at < count);
@@ -273,7 +285,7 @@ impl<T: Item> Node<T> {
                 }
                 let right = Child::of(child.node.insert(inside, item, place)?);
                 child.count -= right.count;
-                insert_or_cut(children, index + 1, right, INNER_MAX, place).map(Node::Inner)
+                insert_or_cut(children, index + 1, right, INNER_MAX, place).map(Shared::new).map(Node::Inner)
             }
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! Each type of value writes its own commands; see `store::serialize::rewrite`.
 
+#[cfg(test)]
+mod tests;
+
 use ::aof::write_timestamp;
 use bytes::Bytes;
 use rdb::{Format, Writer};
