@@ -27,9 +27,12 @@ fn saving(start: &str, field: &str) -> (Process, Client) {
     let mut client = Client::connect(port);
     for [create, add, _] in KEYS {
         run(&mut client, create);
-        let fill =
-            format!("for i = 1000, 4999 do local text = string.rep(i .. ' ', 200) redis.call({add}) end");
-        assert_eq!(client.call(&["EVAL", &fill, "0"]), Value::Null);
+        let fill = format!(
+            "for i = ARGV[1], ARGV[1] + 499 do local text = string.rep(i .. ' ', 200) redis.call({add}) end"
+        );
+        for first in (1000..5000).step_by(500) {
+            assert_eq!(client.call(&["EVAL", &fill, "0", &first.to_string()]), Value::Null);
+        }
     }
     run(&mut client, "CONFIG SET rdb-key-save-delay 1000000000 rdbcompression no aof-use-rdb-preamble no");
     run(&mut client, start);

@@ -64,7 +64,8 @@ pub trait Format {
 
 /// The operations on a snapshot that do not depend on its format. Single keys are those of the selected database.
 pub trait SnapshotOps {
-    /// Writes until `limit` bytes are waiting or everything is written. Returns true if there is more to write.
+    /// Writes until `limit` bytes are waiting or everything is written, or less if a record takes long to produce them.
+    /// Returns true if there is more to write.
     fn step(&mut self, keys: &Databases, limit: usize) -> bool;
 
     /// Moves up to `max` waiting bytes to `out`.
@@ -232,6 +233,9 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
         while self.stage == Stage::Records && self.out.len() < limit {
             if self.open.is_some() {
                 self.write_open(limit);
+                if self.open.is_some() {
+                    break;
+                }
             } else if let Some((db, value)) = self.waiting.pop() {
                 self.select(db);
                 self.open = Some((value, F::Progress::default()));

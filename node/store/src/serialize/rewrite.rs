@@ -13,6 +13,9 @@ use crate::types::listpack::Item;
 use crate::types::{self, ValueType, stream, string, with_collections};
 use crate::{EntryRef, ValueRef};
 
+/// A step with a limit also ends after this many parts without a command. A stream has many if many entries are pending.
+const EMPTY_PARTS_MAX: usize = 8;
+
 /// The number of elements per command.
 pub fn items_max() -> usize {
     probe::limit(64, 2)
@@ -36,14 +39,17 @@ impl Rewriter {
         Rewriter { omits_producers: true, ..Rewriter::default() }
     }
 
-    /// Writes about `limit` bytes of commands. Returns true when the key is complete, including its expiry time.
+    /// Writes up to about `limit` bytes of commands. Returns true when the key is complete, including its expiry time.
     pub fn step(&mut self, entry: EntryRef<'_>, limit: usize, out: &mut Writer) -> bool {
         let end = out.len().saturating_add(limit.max(1));
+        let mut empty_parts = 0;
         while !matches!(self.position, Position::End) {
-            if out.len() >= end {
+            let before = out.len();
+            if before >= end || empty_parts == EMPTY_PARTS_MAX && end < usize::MAX {
                 return false;
             }
             self.position = std::mem::take(&mut self.position).rewrite_part(entry.key(), entry.value(), out);
+            empty_parts += usize::from(out.len() == before);
         }
         if let Some(stream) = entry.get().filter(|_| !self.omits_producers) {
             stream::rewrite_producers(entry.key(), stream, out);

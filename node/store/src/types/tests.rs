@@ -219,6 +219,19 @@ fn a_rewrite_names_the_key_and_ends_with_its_expiry() {
 }
 
 #[test]
+fn a_step_of_a_rewrite_does_not_check_all_pending_entries() {
+    use super::stream::{Pending, Stream, StreamId};
+
+    let mut stream = Stream::example(2000);
+    let group = stream.groups.values_mut().next().unwrap();
+    let delivery = Pending { delivered_at_ms: 1, deliveries: 1, owner: group.nobody() };
+    (1..=2000).for_each(|ms| group.assign(StreamId::new(ms, 0), delivery));
+    let (entry, mut out) = (Entry::new(KEY, stream.into(), None), Writer::new(false));
+    assert!(!Rewriter::default().step(entry.view(), 1 << 30, &mut out));
+    assert!(Rewriter::default().step(entry.view(), usize::MAX, &mut out));
+}
+
+#[test]
 fn moving_every_allocation_changes_no_value_and_no_save_in_progress() {
     for (mut entry, what) in examples() {
         let (before, saved, address) =
