@@ -85,13 +85,13 @@ mod tests {
         let (mut parts, mut whole) = (<[RunTimes; 2]>::default(), empty());
         let mut random = base::Random::new(1);
         for run in 0..5000 {
-            let us = 2 + random.below(1 << (run % 29));
+            let us = 1 + random.below(1 << (run % 29));
             parts[run % 2].record(us * 1000);
             whole.saturating_record(us);
         }
         let [mut all, other] = parts;
         all.merge(other);
-        assert!(all.histogram() == whole && all.longer.len() == whole.iter_recorded().count());
+        assert!(all.histogram() == whole && 1 + all.longer.len() == whole.iter_recorded().count());
     }
 
     #[test]
