@@ -156,3 +156,10 @@ fn a_lost_process_is_one_save_for_a_node_that_only_watches() {
     });
     assert_eq!(Vec::from_iter(saves), [Save::Batched]);
 }
+
+#[test]
+fn the_stored_file_of_a_stand_in_keeps_its_meaning() {
+    let text = include_str!("../../../../tests/regression/released/0.3.0/stand-in/nodes.conf");
+    let node = Cluster::load(text, config(0), Random::from_number(1), 1).unwrap();
+    assert!(node.nodes_conf().contains(" standsIn 1"));
+}
