@@ -91,7 +91,7 @@ def start_balancer(hosts, top):
 def await_work(hosts, applications):
     wait_until("both systems are whole", lambda: watch(applications, 1, lambda: group_master(hosts) and valkey_master(hosts)))
     before = [len(one.jobs("done")) for one in applications]
-    idle = lambda: [one for one, count in zip(applications, before) if len(one.jobs("done")) < count + 10]
+    idle = lambda: [one for one, count in zip(applications, before) if len(one.jobs("done")) < count + 3]
     while not watch(applications, 60, lambda: not idle()):
         for application in idle():
             print(f"{application.log} does no jobs, and is restarted", flush=True)
@@ -132,7 +132,9 @@ def main():
     await_work(hosts, applications)
     (top / "stop").touch()
     watch(applications, 2)
-    watch(applications, options.drain, lambda: not any(one.missing() for one in applications))
+    missing = lambda: sum(len(one.missing()) for one in applications)
+    while (before := missing()) and watch(applications, options.drain, lambda: missing() < before):
+        pass
     print(f"{'':20}{'acknowledged':>14}{'not done':>14}{'done twice':>14}")
     for one in applications:
         done = one.jobs("done")

@@ -196,5 +196,6 @@ fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
     silent.await_field("group_state", "down");
     let mut client = Client::connect(silent.ingress);
     expect(&mut client, "GET a", "-CLUSTERDOWN");
-    assert!(client.line("INFO health").text().contains("health_group_down"));
+    assert_eq!(client.read(), None);
+    assert!(Client::connect(silent.ingress).line("INFO health").text().contains("health_group_down"));
 }

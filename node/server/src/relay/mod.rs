@@ -18,7 +18,7 @@ use commands::{CommandResult, Error, error};
 use runtime::executor;
 
 use crate::client::call::Call;
-use crate::client::connection::Client;
+use crate::client::connection::{Client, Closing};
 use crate::client::pause::MAY_WRITE;
 use crate::core::Core;
 use crate::group::Role;
@@ -125,7 +125,11 @@ pub fn judge(core: &mut Core, client: &mut Client, command: Option<CommandRef>) 
         // A refused MULTI would let the next commands run one by one.
         Some(ServerCommand::Multi | ServerCommand::Discard) if core.relay.has_given_up => Verdict::Run,
         Some(kind) if (is_starting || core.relay.has_given_up) && needs_no_master(kind) => Verdict::Run,
-        _ if core.relay.has_given_up => Verdict::Refuse(NO_MASTER),
+        _ if core.relay.has_given_up => {
+            // Its next connection may lead to a member of the majority.
+            client.close(Closing::AfterRequests);
+            Verdict::Refuse(NO_MASTER)
+        }
         _ if *core.group.role() == Role::Unknown => await_master(core, client, command),
         _ => leave(core, client, command),
     }
