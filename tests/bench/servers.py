@@ -13,7 +13,7 @@ from resp import Client
 RELEASE = os.environ.get("RELEASE") or os.path.join(HERE, "../../target/release")
 BENCH = os.path.join(RELEASE, "ringmaster-bench")
 LIBC = ctypes.CDLL(None)
-_next_port = int(os.environ.get("BASE_PORT", "7600"))
+FIRST_PORT = _next_port = int(os.environ.get("BASE_PORT", "7600"))
 
 
 def ours(binary=None, cores=1):

@@ -295,6 +295,10 @@ marks! {
     SlowCoreIsAwaited,
     /// A replica starts a failover for `cluster-role-balance`.
     ReplicaRestoresBalance,
+    /// A process has opened a trunk to another one.
+    TrunkIsOpened,
+    /// The heartbeat of a process saves a ping to one of its cores.
+    HeartbeatVouches,
     /// A restarted master waits for a replica that does not answer.
     RestartAwaitsSilentReplica,
 

@@ -18,6 +18,7 @@ use crate::links::LinkId;
 use crate::node::{Flags, NodeIndex};
 use crate::siblings::SiblingMessage;
 use crate::state::Cluster;
+use crate::trunk::Transport;
 
 /// How long connecting may fail before another address is looked for, ms.
 const LOST_AFTER_MS: u64 = 500;
@@ -55,6 +56,9 @@ impl Cluster {
         }
         self.log_routine(format!("IP address for this node updated to {ip}"));
         self.take_own_ip(&ip);
+        if is_meet {
+            self.outbox.introduce_soon(); // Gossip without an address was of no use.
+        }
     }
 
     /// The siblings are told even if they find the same address, since a packet with the former one may be on its way.
@@ -107,10 +111,14 @@ impl Cluster {
         if self.nodes.count(Count::Pinged) + self.nodes.count(Count::Unlinked) == 0 {
             return;
         }
-        for node in self.nodes.indexes() {
+        for node in self.nodes.select_watched(|node| !node.hostname.is_empty()) {
             let row = &self.nodes[node];
-            let has_name = !row.hostname.is_empty() && row.address.ports.bus != 0;
-            if has_name && self.is_lost(node, now) && open.iter().all(|(_, called, _)| *called != row.id) {
+            let has_port = row.address.ports.bus != 0;
+            if has_port
+                && self.calls(node)
+                && self.is_lost(node, now)
+                && open.iter().all(|(_, called, _)| *called != row.id)
+            {
                 let link = self.links.add_call(row.id, now);
                 self.queued_sends.push(Effect::Connect {
                     link,
@@ -119,6 +127,11 @@ impl Cluster {
                 });
             }
         }
+    }
+
+    /// One call that arrives opens the trunks for all cores, so one core makes the calls that can.
+    fn calls(&self, node: NodeIndex) -> bool {
+        self.nodes[node].transport != Transport::Trunk || self.is_first_running_core()
     }
 
     /// Whether this replica may ask for data at its master's address, after it has waited `waited_ms` for this. Another

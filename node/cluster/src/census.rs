@@ -26,7 +26,11 @@ pub(crate) enum Count {
     RemoteMembers,
     /// See [`Node::is_introduced`].
     Introduced,
-    /// Peers without a link, or in a handshake.
+    /// Peers that this node dials itself.
+    Standard,
+    /// See [`Node::is_written_off`].
+    WrittenOff,
+    /// See [`Node::is_unlinked`].
     Unlinked,
     /// Nodes with an unanswered ping.
     Pinged,
@@ -56,7 +60,9 @@ impl Census {
         set(Count::Members, is_member);
         set(Count::RemoteMembers, is_member && !is_loopback(&node.address.ip));
         set(Count::Introduced, node.is_introduced);
-        set(Count::Unlinked, is_peer && (node.link.is_none() || node.in_handshake()));
+        set(Count::Unlinked, is_peer && node.is_unlinked());
+        set(Count::Standard, is_peer && !node.is_seated() && (node.link.is_some() || !node.is_wanted));
+        set(Count::WrittenOff, is_peer && node.is_written_off());
         set(Count::Pinged, node.ping_sent != 0);
         Census(counts)
     }

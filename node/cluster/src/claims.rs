@@ -35,7 +35,7 @@ impl Cluster {
     }
 
     /// The slots that still count as claimed by a former master which now follows `master`, in another shard than this.
-    fn slots_left_with_replicas(&self, master: NodeIndex) -> impl Iterator<Item = Slot> {
+    pub(crate) fn slots_left_with_replicas(&self, master: NodeIndex) -> impl Iterator<Item = Slot> {
         let replicas =
             self.nodes[master].replicas.iter().filter(|replica| !self.same_shard(**replica, self.me));
         let slots = replicas.flat_map(|replica| self.nodes[*replica].slots.iter());

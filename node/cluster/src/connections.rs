@@ -8,7 +8,6 @@ use crate::links::{ConnectFailure, Link, LinkId};
 use crate::node::{Flags, NodeIndex};
 use crate::receive::Source;
 use crate::state::Cluster;
-use crate::stats::is_pubsub;
 use crate::wire::{self, HeartbeatKind, Packet, WireError};
 
 /// The most links at once: two for each node the table can hold.
@@ -20,11 +19,14 @@ const MALFORMED_LOG_INTERVAL_MS: u64 = 10_000;
 impl Cluster {
     /// Opens the link to a node that has none.
     pub(crate) fn open_link(&mut self, node: NodeIndex, now: u64) {
+        self.start_node_timeout(node, now);
+        if self.is_dialed_by_switch(&self.nodes[node]) {
+            return self.want_trunk(node, now);
+        }
         let address = self.nodes[node].address.clone();
         let is_introduced = self.nodes[node].is_introduced;
         let link = self.links.add(Link { is_introduced, ..Link::outbound(node, address.ip.clone(), now) });
-        self.nodes[node].link = Some(link);
-        self.start_node_timeout(node, now);
+        (self.nodes[node].link, self.nodes[node].is_wanted) = (Some(link), false);
         self.queued_sends.push(Effect::Connect { link, ip: address.ip, port: address.ports.bus });
     }
 
@@ -71,7 +73,7 @@ impl Cluster {
             let ping = self.heartbeat(HeartbeatKind::Ping, self.nodes.find(called), now);
             self.send_on(id, ping);
         }
-        if let Some(node) = self.links.get(id).and_then(|link| link.node) {
+        if let Some(node) = self.links.node(id) {
             if !self.nodes[node].in_handshake() {
                 self.learn_my_ip(id, false);
             }
@@ -116,6 +118,7 @@ impl Cluster {
     pub fn handle_data(&mut self, id: LinkId, data: &[u8], now: u64) {
         let Some(link) = self.links.get_mut(id) else { return };
         self.stats.bytes_received += data.len() as u64;
+        let known = self.nodes.len();
         if link.input.is_empty() {
             let used = self.handle_packets(id, data, now);
             // A packet may have closed the link; the remaining bytes are dropped then.
@@ -130,6 +133,9 @@ impl Cluster {
                 link.input = input;
                 link.input.drain(..used);
             }
+        }
+        if self.nodes.len() > known {
+            self.outbox.introduce_soon();
         }
         self.finish(now);
     }
@@ -158,19 +164,10 @@ impl Cluster {
         used
     }
 
-    fn handle_packet(&mut self, id: LinkId, bytes: &[u8], now: u64) {
+    pub(crate) fn handle_packet(&mut self, id: LinkId, bytes: &[u8], now: u64) {
         let kind = u16::from_be_bytes([bytes[12], bytes[13]]);
-        if let Some(count) = self.stats.received.get_mut(usize::from(kind & !wire::LIGHT)) {
-            *count += 1;
-        }
-        if is_pubsub(kind & !wire::LIGHT) {
-            self.stats.pubsub_bytes_received += bytes.len() as u64;
-        }
-        if self
-            .debug
-            .drop_packet_type
-            .is_some_and(|dropped| dropped == kind & !wire::LIGHT || dropped == Cluster::ALL_PACKETS)
-        {
+        self.stats.count_received(kind & !wire::LIGHT, bytes.len());
+        if self.drops(kind & !wire::LIGHT) {
             self.log_warning("Dropping packet that matches debug drop filter".into());
             if self.debug.close_link_on_drop {
                 self.log_warning(format!("Closing link for matching packet type {kind}"));
@@ -185,7 +182,8 @@ impl Cluster {
                 let is_news = matches!(&packet, Packet::Full(_, body) if body.is_about_topology());
                 let saved_before = std::mem::take(&mut self.todo.save);
                 self.process(Source::Link(id), packet, now);
-                if is_news && self.todo.save.is_some() && self.siblings.any() {
+                // News on a trunk is sent to all cores.
+                if is_news && id.seat().is_none() && self.todo.save.is_some() && self.siblings.any() {
                     self.siblings.relays.push(Bytes::copy_from_slice(bytes));
                 }
                 saved_before.into_iter().for_each(|save| self.todo.request_save(save));

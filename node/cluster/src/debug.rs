@@ -12,6 +12,10 @@ impl Cluster {
         self.debug.drop_packet_type = kind;
     }
 
+    pub(crate) fn drops(&self, kind: u16) -> bool {
+        self.debug.drop_packet_type.is_some_and(|dropped| dropped == kind || dropped == Cluster::ALL_PACKETS)
+    }
+
     /// DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP: also closes the link of a dropped packet.
     pub fn debug_close_link_on_drop(&mut self, close: bool) {
         self.debug.close_link_on_drop = close;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::links::LinkId;
 use crate::siblings::SiblingMessage;
+use crate::trunk::Order;
 
 /// Log levels, as in Redis's `loglevel`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +84,8 @@ pub enum Effect {
         /// The ID of the link.
         link: LinkId,
     },
+    /// Pass an order to the switch. See [`Order::awaits_save`].
+    Switch(Order),
     /// Pass a message to a sibling in memory.
     Sibling {
         /// The sibling's node ID.

@@ -121,6 +121,9 @@ impl<T> FsyncBarrier<T> {
 
     /// The next held item that may leave now.
     pub fn take(&mut self) -> Option<T> {
+        if self.held.is_empty() {
+            self.held.shrink_to(0); // A broadcast leaves room for an item for each node.
+        }
         let may_leave = self.held.front().is_some_and(|(number, _)| self.has_saved(*number));
         if may_leave { self.held.pop_front().map(|(_, thing)| thing) } else { None }
     }

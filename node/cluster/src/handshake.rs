@@ -53,7 +53,7 @@ impl Cluster {
     /// Handles a MEET from an unknown node: starts a handshake with its address.
     pub(crate) fn handle_meet(&mut self, link: LinkId, header: &Header, now: u64) {
         let Some(known) = self.links.get(link) else { return };
-        if known.node.is_some() {
+        if self.links.node(link).is_some() {
             return; // An earlier MEET on this link has started the handshake.
         }
         let ip = announced_or_seen_ip(header, &known.peer_ip);
@@ -92,7 +92,8 @@ impl Cluster {
             self.close_link(id); // The call has arrived.
             return false;
         }
-        let Some((Some(node), false)) = self.links.get(id).map(|link| (link.node, link.inbound)) else {
+        let Some((Some(node), false)) = self.links.get(id).map(|link| (self.links.node(id), link.inbound))
+        else {
             return true;
         };
         if self.nodes[node].in_handshake() {
@@ -144,6 +145,7 @@ impl Cluster {
             return false;
         }
         self.nodes.rename(node, header.sender);
+        self.outbox.introduce_soon();
         let roles = Flags::MASTER.with(Flags::REPLICA);
         let row = &mut self.nodes[node];
         row.flags.set(Flags::HANDSHAKE, false);
@@ -190,6 +192,7 @@ impl Cluster {
     /// Closes the link to the old address. The next tick opens one to the new address.
     pub(crate) fn address_changed(&mut self, node: NodeIndex) {
         self.nodes[node].flags.set(Flags::NOADDR, false);
+        self.nodes[node].is_wanted = false;
         if let Some(link) = self.nodes[node].link {
             self.close_link(link);
         }

@@ -21,34 +21,35 @@ pub(crate) const FULL_HEARTBEATS: u32 = 8;
 impl Cluster {
     /// Sends a heartbeat on a link.
     pub(crate) fn send_heartbeat_on(&mut self, link: LinkId, kind: HeartbeatKind, now: u64) {
-        let Some((node, inbound)) = self.links.get(link).map(|l| (l.node, l.inbound)) else { return };
+        let Some((node, inbound)) = self.links.get(link).map(|l| (self.links.node(link), l.inbound)) else {
+            return;
+        };
         if let (Some(node), false, HeartbeatKind::Ping) = (node, inbound, kind)
             && self.nodes[node].ping_sent == 0
         {
             self.nodes[node].ping_sent = now;
         }
-        let bytes = self.heartbeat(kind, node, now);
-        self.send_on(link, bytes);
+        if !self.outbox.share_heartbeat(link, kind) {
+            let bytes = self.heartbeat(kind, node, now);
+            self.send_on(link, bytes);
+        }
     }
 
     /// Answers a PING with `header` on a link. The sender may be unknown here and still know this node, which has been reset.
     /// It must then learn the new shard ID.
     pub(crate) fn answer_ping(&mut self, link: LinkId, header: &Header, now: u64) {
-        let is_stranger = self.links.get(link).is_some_and(|link| link.node.is_none());
+        let is_stranger = link.seat().is_none() && self.links.node(link).is_none();
         if !is_stranger || header.message_flags & message_flag::EXTENSIONS == 0 {
             return self.send_heartbeat_on(link, HeartbeatKind::Pong, now);
         }
-        let chosen = self.nodes_for_gossip(MIN_GOSSIP, None);
-        let gossip = chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect();
-        let beat = Heartbeat { kind: HeartbeatKind::Pong, gossip, extensions: self.extensions(now) };
-        let bytes = self.packet(message_flag::EXTENSIONS, Body::Heartbeat(beat));
-        self.send_on(link, bytes);
+        let about = self.least_gossip();
+        self.send_on(link, self.heartbeat_about(&about, HeartbeatKind::Pong, 0, now));
     }
 
     /// Sends a heartbeat to a node, over its link or, for a sibling, in memory.
     pub(crate) fn send_heartbeat(&mut self, node: NodeIndex, kind: HeartbeatKind, now: u64) {
         if self.nodes[node].sibling {
-            let bytes = self.heartbeat(kind, Some(node), now);
+            let bytes = self.heartbeat_with(MIN_GOSSIP, kind, Some(node), now);
             self.send_to(node, bytes);
         } else if let Some(link) = self.nodes[node].link {
             self.send_heartbeat_on(link, kind, now);
@@ -58,6 +59,7 @@ impl Cluster {
     /// Sends a PONG to every other node, for news that must not wait for the next ping. The packet is encoded at most
     /// twice, because encoding it per node would take too long in a big cluster.
     pub(crate) fn broadcast_pong(&mut self, now: u64) {
+        self.note_announcement();
         self.send_same_pong(self.others(), now);
     }
 
@@ -74,11 +76,24 @@ impl Cluster {
 
     /// Sends Ringmaster nodes a PONG with one of [`crate::wire::own_flag`], and with gossip about exactly the nodes `about`.
     pub(crate) fn send_flagged_pong(&mut self, to: &[NodeIndex], flag: u8, about: &[NodeIndex], now: u64) {
-        let gossip = about.iter().map(|node| self.gossip_entry(&self.nodes[*node], now)).collect();
-        let beat = Heartbeat { kind: HeartbeatKind::Pong, gossip, extensions: self.extensions(now) };
-        let bytes = self
-            .packet_with(message_flag::EXTENSIONS, Body::Heartbeat(beat), |header| header.own_flags |= flag);
+        let bytes = self.heartbeat_about(about, HeartbeatKind::Pong, flag, now);
         to.iter().for_each(|node| self.send_to(*node, bytes.clone()));
+    }
+
+    pub(crate) fn heartbeat_about(
+        &self,
+        about: &[NodeIndex],
+        kind: HeartbeatKind,
+        flag: u8,
+        now: u64,
+    ) -> Bytes {
+        let gossip = about.iter().map(|node| self.gossip_entry(&self.nodes[*node], now)).collect();
+        let beat = Heartbeat { kind, gossip, extensions: self.extensions(now) };
+        self.packet_with(message_flag::EXTENSIONS, Body::Heartbeat(beat), |header| header.own_flags |= flag)
+    }
+
+    pub(crate) fn least_gossip(&mut self) -> Vec<NodeIndex> {
+        self.nodes_for_gossip(MIN_GOSSIP, None)
     }
 
     pub(crate) fn heartbeat(&mut self, kind: HeartbeatKind, receiver: Option<NodeIndex>, now: u64) -> Bytes {
@@ -106,7 +121,9 @@ impl Cluster {
     fn nodes_for_gossip(&mut self, wanted: usize, receiver: Option<NodeIndex>) -> Vec<NodeIndex> {
         let mut chosen = self.choose_gossip(wanted, receiver);
         if self.nodes.count(Count::Suspects) > 0 {
-            chosen.extend(self.nodes.select(|node| node.flags.has(Flags::PFAIL) && !node.in_handshake()));
+            chosen.extend(
+                self.nodes.select_watched(|node| node.flags.has(Flags::PFAIL) && !node.in_handshake()),
+            );
         }
         chosen
     }
@@ -127,8 +144,7 @@ impl Cluster {
             if index == self.me || Some(index) == receiver || node.flags.has(Flags::PFAIL) {
                 continue;
             }
-            let useless = node.link.is_none() && !node.sibling && node.slots.is_empty();
-            if node.flags.has(Flags::HANDSHAKE.with(Flags::NOADDR)) || useless {
+            if !node.is_worth_gossip() {
                 fresh -= 1;
                 continue;
             }
@@ -145,7 +161,7 @@ impl Cluster {
         let ports = node.address.ports;
         let (port, second_port) =
             if self.config.tls_cluster { (ports.tls, ports.tcp) } else { (ports.tcp, ports.tls) };
-        let pong_received = if node.sibling && !node.is_unreachable() { now } else { node.pong_received };
+        let pong_received = if node.sibling && !node.is_unreachable() { now } else { self.last_pong(node) };
         GossipEntry {
             id: node.id,
             ping_sent_s: (node.ping_sent / 1000) as u32,

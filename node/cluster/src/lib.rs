@@ -80,6 +80,7 @@ mod state;
 mod stats;
 mod successors;
 mod tick;
+pub mod trunk;
 mod voting;
 pub mod wire;
 

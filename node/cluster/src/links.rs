@@ -2,6 +2,8 @@
 //!
 //! Two nodes have two connections: each opens one to the other, sends its pings on it and receives the pongs on it.
 //! Link IDs are never reused, so an event for a link that has been closed meanwhile is recognised and ignored.
+//!
+//! A link may also be a seat on a trunk (`trunk::seats`).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -11,10 +13,24 @@ use foldhash::fast::FixedState;
 
 use crate::access::Guard;
 use crate::node::NodeIndex;
+use crate::trunk::{Trunk, TrunkId};
 
 /// The ID of a link. The driver maps it to a socket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
+
+impl LinkId {
+    const SEAT: u64 = 1 << 63;
+
+    pub(crate) fn of_seat(trunk: TrunkId, core: u16) -> LinkId {
+        LinkId(LinkId::SEAT | trunk.0 << 16 | u64::from(core))
+    }
+
+    /// The trunk and the core at its other end, if this is a seat.
+    pub fn seat(self) -> Option<(TrunkId, u16)> {
+        (self.0 & LinkId::SEAT != 0).then_some((TrunkId((self.0 & !LinkId::SEAT) >> 16), self.0 as u16))
+    }
+}
 
 /// Why a link could not be opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +44,7 @@ pub enum ConnectFailure {
 /// A connection.
 #[derive(Debug, Default)]
 pub(crate) struct Link {
-    /// The node at the other end. An accepted link learns it from the first packet.
+    /// The node at the other end. An accepted link learns it from the first packet. For a seat, ask [`Links::node`].
     pub(crate) node: Option<NodeIndex>,
     /// Whether the other end opened it.
     pub(crate) inbound: bool,
@@ -83,6 +99,7 @@ pub(crate) struct Links {
     /// The links that call a node by its host name (see `addresses`). They belong to no node.
     calls: BTreeMap<LinkId, NodeId>,
     next: u64,
+    pub(crate) trunks: BTreeMap<TrunkId, Trunk>,
 }
 
 impl Links {
@@ -109,14 +126,45 @@ impl Links {
     }
 
     pub(crate) fn get(&self, id: LinkId) -> Option<&Link> {
-        self.table.get(&id).map(Box::as_ref)
+        match id.seat() {
+            Some((trunk, _)) => Some(&self.trunks.get(&trunk)?.link),
+            None => self.table.get(&id).map(Box::as_ref),
+        }
     }
 
+    /// The node at the other end.
+    pub(crate) fn node(&self, id: LinkId) -> Option<NodeIndex> {
+        match id.seat() {
+            Some((trunk, core)) => self.trunks.get(&trunk)?.node(core),
+            None => self.table.get(&id)?.node,
+        }
+    }
+
+    pub(crate) fn set_node(&mut self, id: LinkId, node: Option<NodeIndex>, now: u64) {
+        match id.seat() {
+            Some((trunk, core)) => _ = self.trunks.entry(trunk).and_modify(|t| t.seat(core, node, now)),
+            None => _ = self.table.entry(id).and_modify(|link| link.node = node),
+        }
+    }
+
+    pub(crate) fn created(&self, id: LinkId) -> Option<u64> {
+        match id.seat() {
+            Some((trunk, core)) => Some(self.trunks.get(&trunk)?.taken_since(core)),
+            None => Some(self.table.get(&id)?.created),
+        }
+    }
+
+    /// Only a link with a connection of its own can be changed.
     pub(crate) fn get_mut(&mut self, id: LinkId) -> Option<&mut Link> {
         self.table.get_mut(&id).map(Box::as_mut)
     }
 
     pub(crate) fn remove(&mut self, id: LinkId) -> Option<Link> {
+        if id.seat().is_some() {
+            let link = Link { node: self.node(id), inbound: self.get(id)?.inbound, ..Link::default() };
+            self.set_node(id, None, 0);
+            return Some(link);
+        }
         self.calls.remove(&id);
         self.table.remove(&id).map(|link| *link)
     }
@@ -125,7 +173,7 @@ impl Links {
         self.table.len()
     }
 
-    /// In no particular order.
+    /// Those with a connection of their own, in no particular order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (LinkId, &Link)> {
         self.table.iter().map(|(id, link)| (*id, &**link))
     }

@@ -41,10 +41,10 @@ impl Cluster {
     }
 
     /// Whether a pong that another node has had from `node` saves this node a ping. A replica needs the answers of its
-    /// master itself (`candidacy`).
+    /// master itself (`candidacy`). On a trunk, `vouching` decides.
     pub(crate) fn may_put_off_ping(&self, node: NodeIndex) -> bool {
         let row = &self.nodes[node];
-        row.ping_sent == 0 && row.reports.is_empty() && self.myself().master != Some(node)
+        !row.is_seated() && row.ping_sent == 0 && row.reports.is_empty() && self.myself().master != Some(node)
     }
 
     fn late_ms(&self) -> u64 {

@@ -23,6 +23,7 @@ impl Cluster {
         }
         let id = self.nodes[node].id;
         self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
+        self.outbox.announce_soon();
         self.remove_node(node);
         self.finish(now);
         Ok(())

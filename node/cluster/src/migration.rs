@@ -30,6 +30,9 @@ impl Cluster {
         else {
             return;
         };
+        if !std::mem::take(&mut self.may_have_orphans) {
+            return;
+        }
         let mut most = 0;
         let mut orphans = Vec::new();
         for node in self.nodes.indexes() {
@@ -42,6 +45,7 @@ impl Cluster {
                 }
                 continue;
             }
+            self.may_have_orphans = true;
             if self.nodes[node].orphaned_since == 0 {
                 self.nodes[node].orphaned_since = now;
             }

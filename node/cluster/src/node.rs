@@ -8,6 +8,7 @@ use crate::config::Ports;
 use crate::links::LinkId;
 use crate::publish::ProcessId;
 use crate::slot_set::SlotSet;
+use crate::trunk::Transport;
 
 /// The index of a node in the table. Valid until that node is removed; never keep it across calls.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -120,6 +121,9 @@ pub struct Node {
     pub is_ringmaster: bool,
     /// In a group: whether it is in the roster.
     pub(crate) has_seat: Option<bool>,
+    /// Whether the heartbeat of its process stands in for its pongs (module `trunk::vouching`).
+    pub(crate) is_vouched: bool,
+    pub(crate) transport: Transport,
     /// Its master, if it is a replica and the master is known.
     pub master: Option<NodeIndex>,
     /// When the oldest unanswered ping was sent; 0 when no ping is unanswered.
@@ -188,6 +192,8 @@ pub struct Node {
     pub(crate) is_introduced: bool,
     /// Whether a link to its address has begun with a challenge, and no pong has come since.
     pub(crate) is_behind_guard: bool,
+    /// Whether the switch has been asked for it since it last had a link.
+    pub(crate) is_wanted: bool,
     /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
     pub(crate) has_doubts: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
@@ -230,6 +236,9 @@ impl Node {
             offset_received: 0,
             is_ringmaster: false,
             has_seat: None,
+            is_vouched: false,
+            transport: Transport::Unknown,
+            is_wanted: false,
             plan: 0,
             link: None,
             inbound: None,
@@ -286,6 +295,27 @@ impl Node {
     /// Whether its handshake is still in progress.
     pub fn in_handshake(&self) -> bool {
         self.flags.has(Flags::HANDSHAKE)
+    }
+
+    /// Whether periodic work has to look at it.
+    pub(crate) fn is_watched(&self) -> bool {
+        self.ping_sent != 0 || self.is_unreachable() || !(self.is_vouched || self.sibling || self.is_myself())
+    }
+
+    /// Whether it has failed and been replaced, and the switch will tell when it is back.
+    pub(crate) fn is_written_off(&self) -> bool {
+        self.is_failed()
+            && self.slots.is_empty()
+            && self.is_wanted
+            && self.link.is_none()
+            && self.inbound.is_none()
+    }
+
+    /// Whether it has an address, and is reachable or owns slots.
+    pub(crate) fn is_worth_gossip(&self) -> bool {
+        let is_being_dialed = self.is_wanted && !self.is_unreachable();
+        !self.flags.has(Flags::HANDSHAKE.with(Flags::NOADDR))
+            && (self.link.is_some() || is_being_dialed || self.sibling || !self.slots.is_empty())
     }
 
     /// Whether this is the local node.

@@ -12,6 +12,7 @@ use foldhash::fast::FixedState;
 use crate::census::{Census, Count};
 use crate::node::{Node, NodeIndex};
 use crate::random::Random;
+use crate::slot_set::ones;
 
 /// The most nodes the table holds, far above the 1000 the specification aims at. Gossip cannot grow it further.
 pub const MAX_NODES: usize = 16_384;
@@ -29,6 +30,8 @@ pub(crate) struct Nodes {
     changing: Option<NodeIndex>,
     /// The census of all other rows. They cannot have changed since they were counted.
     census: Census,
+    /// A bit for each row that [`Node::is_watched`], or is changing.
+    watched: Vec<u64>,
     /// How many nodes have replicas. Kept as a counter because counting takes long with a thousand nodes.
     pub(crate) replicated: usize,
 }
@@ -84,7 +87,9 @@ impl Nodes {
         let mut census = self.census;
         if let Some(changed) = self.changing.replace(index) {
             census.add(&self[changed]);
+            self.set_watched(changed, self[changed].is_watched());
         }
+        self.set_watched(index, true);
         census.subtract(&self[index]);
         self.census = census;
     }
@@ -92,6 +97,25 @@ impl Nodes {
     /// The indexes of the nodes that are `wanted`, ordered by ID.
     pub(crate) fn select(&self, wanted: impl Fn(&Node) -> bool) -> Vec<NodeIndex> {
         self.iter().filter(|(_, node)| wanted(node)).map(|(index, _)| index).collect()
+    }
+
+    fn set_watched(&mut self, index: NodeIndex, is_watched: bool) {
+        let (word, bit) = (&mut self.watched[usize::from(index.0) / 64], index.0 % 64);
+        *word = *word & !(1 << bit) | u64::from(is_watched) << bit;
+    }
+
+    /// The nodes for which [`Node::is_watched`] holds, without a visit to the others.
+    pub(crate) fn watched(&self) -> impl Iterator<Item = (NodeIndex, &Node)> {
+        let rows = ones(self.watched.iter().copied(), 0).map(|i| (NodeIndex(i), &self[NodeIndex(i)]));
+        rows.filter(|(_, node)| node.is_watched())
+    }
+
+    /// Like [`Nodes::select`], among those.
+    pub(crate) fn select_watched(&self, wanted: impl Fn(&Node) -> bool) -> Vec<NodeIndex> {
+        let mut found =
+            Vec::from_iter(self.watched().filter(|(_, node)| wanted(node)).map(|(index, _)| index));
+        found.sort_unstable_by_key(|index| &self[*index].id);
+        found
     }
 
     /// The row at `index`, or `None` if that node was removed.
@@ -128,6 +152,8 @@ impl Nodes {
                 NodeIndex((self.rows.len() - 1) as u16)
             }
         };
+        self.watched.resize(self.rows.len().div_ceil(64), 0);
+        self.set_watched(index, node.is_watched());
         self.rows[usize::from(index.0)] = Some(Box::new(node));
         self.list(index);
         Some(index)
@@ -138,6 +164,7 @@ impl Nodes {
         self.unlist(index);
         self.begin_change(index);
         self.changing = None;
+        self.set_watched(index, false);
         let node = self.rows[usize::from(index.0)].take().expect("a node is removed once");
         self.replicated -= usize::from(!node.replicas.is_empty());
         self.free.push(index);

@@ -169,7 +169,7 @@ impl Cluster {
         let connected = node.link.is_some() || node.is_myself() || node.sibling;
         let link = if connected { "connected" } else { "disconnected" };
         let epoch = self.node_epoch(index);
-        let _ = write!(text, " {} {} {epoch} {link}", node.ping_sent, node.pong_received);
+        let _ = write!(text, " {} {} {epoch} {link}", node.ping_sent, self.last_pong(node));
         for (first, last) in slots.ranges() {
             let _ = if first == last { write!(text, " {first}") } else { write!(text, " {first}-{last}") };
         }

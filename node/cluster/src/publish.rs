@@ -1,5 +1,7 @@
 //! Published messages on the cluster bus: to every node outside this process, or to the nodes of this shard.
 //!
+//! A process that has a trunk gets each message once, and its switch hands it to the cores. The rest is about the standard bus.
+//!
 //! A process with several cores is several nodes, and would receive one copy of each message per node over the
 //! network. So such a process announces its ID in a part of the packet header that Redis leaves unused. A message goes
 //! to only one of its nodes, with a flag that tells the node to forward it to its siblings. Nodes without a process ID
@@ -10,12 +12,13 @@
 
 use bytes::Bytes;
 
+use crate::census::Count;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::{self, Body, Packet};
 
 /// The ID of a process, random at each start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct ProcessId(pub [u8; 16]);
 
 impl Cluster {
@@ -30,7 +33,12 @@ impl Cluster {
     pub fn publish(&mut self, channel: &[u8], message: &[u8], sharded: bool) {
         let body = |hand_on| Body::Publish { channel, message, sharded, forward: hand_on };
         let mut packets: [Option<Bytes>; 4] = Default::default();
-        for (node, hand_on) in self.receivers(sharded) {
+        let served = if sharded { Vec::new() } else { self.publish_to_processes(channel, message) };
+        for (node, hand_on) in self.receivers(sharded, &served) {
+            if let Some((trunk, core)) = self.nodes[node].link.and_then(|link| link.seat()) {
+                self.publish_on_trunks(vec![trunk], Some(core), channel, message);
+                continue;
+            }
             let light = self.nodes[node].flags.has(Flags::LIGHT_HEADER);
             let packet = &mut packets[usize::from(light) + 2 * usize::from(hand_on)];
             let bytes = match packet {
@@ -48,11 +56,17 @@ impl Cluster {
     }
 
     /// The nodes to send a message to, each with whether it must forward the message to its siblings.
-    fn receivers(&self, sharded: bool) -> Vec<(NodeIndex, bool)> {
-        let shard = self.myself().shard_id;
-        let hears = |node: &Node| !node.sibling && (!sharded || node.shard_id == shard);
-        let nodes: Vec<NodeIndex> = self.others().into_iter().filter(|n| hears(&self.nodes[*n])).collect();
-        if sharded || nodes.iter().all(|node| self.nodes[*node].process.is_none()) {
+    fn receivers(&self, sharded: bool, served: &[ProcessId]) -> Vec<(NodeIndex, bool)> {
+        if !sharded && self.nodes.count(Count::Standard) == 0 {
+            return Vec::new();
+        }
+        let hears = |node: &Node| match sharded {
+            true => node.shard_id == self.myself().shard_id,
+            false => !node.is_seated() && node.process.is_none_or(|process| !served.contains(&process)),
+        };
+        // No heartbeat vouches for a node of this shard.
+        let nodes = self.nodes.select_watched(|node| !node.sibling && !node.in_handshake() && hears(node));
+        if sharded || (served.is_empty() && nodes.iter().all(|node| self.nodes[*node].process.is_none())) {
             return nodes.into_iter().map(|node| (node, false)).collect();
         }
         let mut receivers: Vec<(NodeIndex, bool)> = Vec::new();

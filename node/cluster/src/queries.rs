@@ -7,8 +7,9 @@ use std::fmt::Write as _;
 
 use base::{NodeId, SLOT_COUNT, Slot};
 
+use crate::census::Count;
 use crate::config::EndpointType;
-use crate::links::Link;
+use crate::links::{Link, LinkId};
 use crate::node::{Node, NodeIndex};
 use crate::slots::Owner;
 use crate::state::Cluster;
@@ -163,22 +164,43 @@ impl Cluster {
 
     /// CLUSTER LINKS. Links whose other end is not known yet are left out.
     pub fn links_view(&self) -> Vec<LinkView> {
-        let view = |link: &Link| {
+        let view = |(id, link): (LinkId, &Link)| {
             Some(LinkView {
                 direction: if link.inbound { "from" } else { "to" },
-                node: self.nodes[link.node?].id,
-                create_time: link.created,
+                node: self.nodes[self.links.node(id)?].id,
+                create_time: self.links.created(id)?,
                 events: match (link.connected, link.backlog) {
                     (false, _) => "w",
                     (true, 0) => "r",
                     (true, _) => "rw",
                 },
-                send_buffer: link.backlog,
+                // The seats of a trunk share one buffer.
+                send_buffer: if id.seat().is_none_or(|(_, core)| core == 0) { link.backlog } else { 0 },
             })
         };
         let mut links: Vec<_> = self.links.iter().collect();
         links.sort_unstable_by_key(|(id, _)| *id);
-        links.into_iter().filter_map(|(_, link)| view(link)).collect()
+        for (id, trunk) in &self.links.trunks {
+            links.extend(trunk.nodes().map(|(core, _)| (LinkId::of_seat(*id, core), &trunk.link)));
+        }
+        links.into_iter().filter_map(view).collect()
+    }
+
+    /// The links with sockets of their own, and on the first core the two lanes of each trunk.
+    pub fn connection_count(&self) -> usize {
+        let lanes = if self.outbox.core() == Some(0) { 2 * self.links.trunks.len() } else { 0 };
+        lanes + self.links.iter().filter(|(_, link)| link.node.is_some()).count()
+    }
+
+    /// The bytes that wait to be sent on these.
+    pub fn backlog(&self) -> usize {
+        let trunks = self.links.trunks.values().map(|trunk| &trunk.link);
+        self.links.iter().map(|(_, link)| link).chain(trunks).map(|link| link.backlog).sum()
+    }
+
+    /// How many sockets the bus needs in a process of so many `cores`, if they all know the same nodes.
+    pub fn sockets_needed(&self, cores: usize) -> usize {
+        2 * (cores * self.nodes.count(Count::Standard) + self.links.trunks.len())
     }
 
     /// CLUSTER INFO.

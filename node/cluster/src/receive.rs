@@ -96,7 +96,7 @@ impl Cluster {
         let Some(id) = via.link() else {
             return self.deliver_light(None, body);
         };
-        let node = self.links.get(id).and_then(|link| link.node);
+        let node = self.links.node(id);
         match node.filter(|node| !self.nodes[*node].in_handshake()) {
             Some(node) => {
                 self.nodes[node].data_received = now;
@@ -132,13 +132,14 @@ impl Cluster {
         let sender = self.nodes.find(id).filter(|n| *n != self.me && !self.nodes[*n].in_handshake())?;
         if let Some(link_id) = via.link() {
             let link = self.links.get(link_id)?;
-            match link.node {
+            match self.links.node(link_id) {
                 // On a link that this node opened, the sender must be the node it was opened to.
                 Some(node) if node != sender && !link.inbound => return None,
                 Some(node) if node != sender => self.dissociate_inbound(link_id, node),
                 _ => {}
             }
-            if self.links.get(link_id).is_some_and(|link| link.inbound && link.node.is_none()) {
+            if self.links.get(link_id).is_some_and(|link| link.inbound) && self.links.node(link_id).is_none()
+            {
                 self.associate_inbound(link_id, sender);
             }
         }
@@ -151,22 +152,18 @@ impl Cluster {
             self.close_link(old);
         }
         self.nodes[node].inbound = Some(id);
-        if let Some(link) = self.links.get_mut(id) {
-            link.node = Some(node);
-        }
+        self.links.set_node(id, Some(node), self.clock);
     }
 
     /// Removes the association of an accepted link, because the node at the other end has a new ID (RESET HARD).
     fn dissociate_inbound(&mut self, id: LinkId, node: NodeIndex) {
         self.nodes[node].inbound = None;
-        if let Some(link) = self.links.get_mut(id) {
-            link.node = None;
-        }
+        self.links.set_node(id, None, self.clock);
     }
 
     /// Updates the sender from the packet header: last contact, capabilities, epochs and offset.
     fn update_sender(&mut self, sender: NodeIndex, via: Source, header: &Header, now: u64) {
-        let claims_master = header.master.is_none();
+        let (claims_master, transport) = (header.master.is_none(), self.transport_for(header));
         let node = &mut self.nodes[sender];
         node.flags.set(Flags::LIGHT_HEADER, header.flags.has(Flags::LIGHT_HEADER));
         (node.has_sent_packet, node.process) = (true, header.process);
@@ -180,7 +177,7 @@ impl Cluster {
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
-        node.revision = header.revision;
+        (node.revision, node.transport) = (header.revision, transport);
         node.has_doubts = claims_master && header.own_flags & own_flag::DOUBTS != 0;
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         if claims_master && header.config_epoch > node.config_epoch {
@@ -213,6 +210,9 @@ impl Cluster {
                 self.handle_meet(link, header, now);
                 self.gossip_received(None, true, beat, now);
             }
+            if link.seat().is_some() {
+                self.outbox.note_suspects(beat);
+            }
             self.answer_ping(link, header, now);
         }
         let Some(sender) = sender else { return };
@@ -220,7 +220,7 @@ impl Cluster {
         self.nodes[sender].flags.set(Flags::NOFAILOVER, header.flags.has(Flags::NOFAILOVER));
         match (beat.kind, via) {
             (HeartbeatKind::Ping, Source::Link(link)) => self.update_address(sender, link, header),
-            (HeartbeatKind::Pong, Source::Link(link)) => self.pong_received(sender, link, now),
+            (HeartbeatKind::Pong, Source::Link(link)) => self.pong_received(sender, link, header, now),
             (_, Source::Sibling) => self.update_sibling_address(sender, header),
             _ => {}
         }
@@ -267,8 +267,10 @@ impl Cluster {
     }
 
     /// Handles a PONG. Only one on the link that this node opened answers a ping.
-    fn pong_received(&mut self, sender: NodeIndex, link: LinkId, now: u64) {
-        if self.nodes[sender].link != Some(link) {
+    fn pong_received(&mut self, sender: NodeIndex, link: LinkId, header: &Header, now: u64) {
+        if self.nodes[sender].link != Some(link)
+            || (link.seat().is_some() && !self.confirm_ports(sender, header))
+        {
             return;
         }
         let node = &mut self.nodes[sender];
@@ -280,7 +282,7 @@ impl Cluster {
             self.set_goal(sender, ping_sent);
         }
         // A replica pings its master too often to wake all siblings each time.
-        if self.siblings.any() && self.myself().master != Some(sender) {
+        if self.siblings.any() && link.seat().is_none() && self.myself().master != Some(sender) {
             self.siblings.heard.push((self.nodes[sender].id, now));
         }
         self.reachable_again(sender, now);

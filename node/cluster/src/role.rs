@@ -256,6 +256,7 @@ impl Cluster {
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
+        self.promoted_at = now;
         self.slots.interrupt_migrations();
         self.doubt_grants_of(old_master);
         self.doubt_slots_of_earlier_masters(old_master);

@@ -65,13 +65,18 @@ impl Cluster {
         self.nodes().filter(|node| !node.is_myself() && !node.sibling && !node.in_handshake())
     }
 
-    pub(crate) fn has_peers(&self) -> bool {
+    /// Whether it knows a node of another process.
+    pub fn has_peers(&self) -> bool {
         self.peers().next().is_some()
     }
 
     /// Whether seeds may help: the cluster is down, or this node knows no peer, or one of its peers does not answer.
+    /// One core asks them for its siblings.
     pub fn misses_peers(&self) -> bool {
-        !self.is_ok() || !self.has_peers() || self.peers().any(|n| !n.has_sent_packet || n.is_unreachable())
+        let is_missed =
+            |n: &Node| !n.sibling && !n.in_handshake() && (!n.has_sent_packet || n.is_unreachable());
+        (!self.is_ok() || !self.has_peers() || self.nodes.watched().any(|(_, node)| is_missed(node)))
+            && self.is_first_running_core()
     }
 
     /// Meets the node at an address of a seed, unless both know each other, or a node there was removed.
@@ -86,7 +91,11 @@ impl Cluster {
         }
         self.seeds.removed.remove(&address);
         self.seeds.seen.insert(address);
-        match known {
+        let known = known.map(|(seed, _)| seed);
+        if !self.claim_seeds(now) {
+            return;
+        }
+        match known.map(|seed| (seed, &self.nodes[seed])) {
             // Only port 0 is refused, and a process without a port has no bus.
             None => drop(self.meet(&ip, port.into(), bus_port.into(), now)),
             // It does not call back: a restart may have cut its side of the handshake short.

@@ -11,7 +11,6 @@ use crate::node::NodeIndex;
 use crate::siblings::SiblingMessage;
 use crate::slot_set::SlotBits;
 use crate::state::Cluster;
-use crate::stats::is_pubsub;
 use crate::wire::{self, Body, Header, Packet, message_flag, own_flag};
 
 /// The most bytes held for a link that is still being opened. More are dropped, as on a broken link.
@@ -48,11 +47,15 @@ impl Cluster {
             } else {
                 self.own_flags()
             },
-            revision: wire::revision::PROOFS,
+            revision: if self.outbox.core().is_some() {
+                wire::revision::TRUNKS
+            } else {
+                wire::revision::PROOFS
+            },
         }
     }
 
-    fn own_flags(&self) -> u8 {
+    pub(crate) fn own_flags(&self) -> u8 {
         let is_unready = self.myself().is_replica() && !self.can_take_over();
         own_flag::RINGMASTER
             | own_flag::KEEPS_SETS
@@ -99,6 +102,10 @@ impl Cluster {
 
     /// Sends a packet on a link. If the link is not open yet, the packet is held until it is.
     pub(crate) fn send_on(&mut self, id: LinkId, bytes: Bytes) {
+        if id.seat().is_some() {
+            self.count_sent(&bytes);
+            return self.send_on_seat(id, bytes);
+        }
         let Some(link) = self.links.get_mut(id) else { return };
         if !link.connected {
             if link.held_bytes + bytes.len() > MAX_HELD_BYTES {
@@ -112,15 +119,9 @@ impl Cluster {
         self.count_sent(&bytes);
     }
 
-    fn count_sent(&mut self, bytes: &Bytes) {
+    pub(crate) fn count_sent(&mut self, bytes: &Bytes) {
         let kind = u16::from_be_bytes([bytes[12], bytes[13]]) & !wire::LIGHT;
-        if let Some(count) = self.stats.sent.get_mut(usize::from(kind)) {
-            *count += 1;
-        }
-        self.stats.bytes_sent += bytes.len() as u64;
-        if is_pubsub(kind) {
-            self.stats.pubsub_bytes_sent += bytes.len() as u64;
-        }
+        self.stats.count_sent(kind, bytes.len());
     }
 
     /// All other nodes except those still in a handshake.

@@ -105,7 +105,7 @@ impl Cluster {
 
     /// The last known replication offset of a node.
     pub(crate) fn offset_of(&self, index: NodeIndex) -> i64 {
-        if index == self.me { self.replication.offset } else { self.nodes[index].offset }
+        if index == self.me { self.replication.offset } else { self.last_offset(&self.nodes[index]) }
     }
 
     /// CLUSTER SHARDS, ordered by shard ID.

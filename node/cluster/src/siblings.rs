@@ -4,7 +4,7 @@
 //! the cores over loopback. Instead, siblings exchange these messages:
 //!
 //! - Bus packets for each other (votes, news), without a socket.
-//! - *Relays*: when a packet of a peer changes one sibling's view of the cluster, it is forwarded to all siblings, so
+//! - *Relays*: when a packet on the standard bus changes one sibling's view of the cluster, it is forwarded to all siblings, so
 //!   that the whole process learns of a topology change at once.
 //! - *Heard*: the peers whose pongs arrived recently, so that the other siblings need not ping them.
 //! - Signs of life (`sibling_watch`), and the processes that could take over from the sender (`leaving`).
@@ -164,7 +164,7 @@ impl Cluster {
                 }
             }
         }
-        self.finish(now);
+        self.finish_shared_event(now);
     }
 
     fn sibling_packet(&mut self, from: NodeId, bytes: &[u8], now: u64) {
@@ -190,7 +190,29 @@ impl Cluster {
     /// Meets a sibling if its `master` is in this cluster. Its answer has its role and its ports.
     fn meet_sibling_through(&mut self, sibling: NodeId, master: NodeId, now: u64) {
         let is_elsewhere = self.nodes.find(master).is_some_and(|master| !self.is_in_process(master));
-        if is_elsewhere && self.nodes.find(sibling).is_none() {
+        if is_elsewhere {
+            self.meet_sibling(sibling, now);
+        }
+    }
+
+    /// Whether no sibling with a lower number is in this cluster and reachable.
+    pub(crate) fn is_first_running_core(&self) -> bool {
+        let lower = self.siblings.ids.iter().filter(|(_, core)| Some(**core) < self.outbox.core());
+        lower.filter_map(|(id, _)| self.find_node(*id)).all(Node::is_unreachable)
+    }
+
+    /// Whether this core has to meet the seeds. One does that for all, so a core that knows no node joins the first.
+    pub(crate) fn claim_seeds(&mut self, now: u64) -> bool {
+        let first = self.siblings.ids.iter().find(|(_, core)| **core == 0);
+        if let Some((first, _)) = first.filter(|_| self.nodes.len() == 1) {
+            self.meet_sibling(*first, now);
+            self.finish(now);
+        }
+        self.is_first_running_core()
+    }
+
+    fn meet_sibling(&mut self, sibling: NodeId, now: u64) {
+        if self.nodes.find(sibling).is_none() {
             let mut node = Node::new(sibling, self.random.node_id(), Flags(0), now);
             node.address.ip = self.myself().address.ip.clone();
             self.nodes.insert(node).into_iter().for_each(|node| self.recognise_sibling(node, now));
@@ -213,6 +235,10 @@ impl Cluster {
         }
         if let Some(node) = self.nodes.find(from) {
             self.send_heartbeat(node, HeartbeatKind::Pong, now);
+            if self.outbox.core() == Some(0) && !self.myself().address.ip.is_empty() {
+                self.send_to_sibling(node, SiblingMessage::Address(self.myself().address.ip.clone()));
+                self.outbox.introduce_soon();
+            }
         }
     }
 
@@ -269,16 +295,16 @@ impl Cluster {
     }
 
     fn send_pong_to_siblings(&mut self, now: u64) {
-        for node in self.present_siblings() {
-            self.send_heartbeat(node, HeartbeatKind::Pong, now);
-        }
+        self.send_same_pong(self.present_siblings(), now);
     }
 
     /// Once a second, sends a heartbeat to the next sibling in turn. It covers what the other messages left out, for
     /// example a node that could not be announced yet because it had no link.
     pub(crate) fn gossip_to_next_sibling(&mut self, present: &[NodeIndex], turn: u64, now: u64) {
         if !present.is_empty() {
-            self.send_heartbeat(present[turn as usize % present.len()], HeartbeatKind::Pong, now);
+            let next = present[turn as usize % present.len()];
+            let pong = self.heartbeat(HeartbeatKind::Pong, Some(next), now);
+            self.send_to(next, pong);
         }
     }
 

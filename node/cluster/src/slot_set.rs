@@ -31,11 +31,16 @@ fn words_of(bits: &SlotBits) -> impl Iterator<Item = u64> + '_ {
 }
 
 fn slots_in(words: impl Iterator<Item = u64>, skipped: u16) -> impl Iterator<Item = Slot> {
+    ones(words, skipped).map(numbered)
+}
+
+/// The positions of the bits that are set in `words`, before which `skipped` words are missing.
+pub(crate) fn ones(words: impl Iterator<Item = u64>, skipped: u16) -> impl Iterator<Item = u16> {
     words.zip(skipped..).filter(|(word, _)| *word != 0).flat_map(|(mut word, i)| {
         std::iter::from_fn(move || {
             let bit = word.trailing_zeros() as u16;
             word &= word.checked_sub(1)?;
-            Some(numbered(i * 64 + bit))
+            Some(i * 64 + bit)
         })
     })
 }

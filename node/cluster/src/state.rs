@@ -34,10 +34,12 @@ use crate::seeds::SeedAddresses;
 use crate::siblings::Siblings;
 use crate::slots::Slots;
 use crate::stats::Stats;
+use crate::trunk::Outbox;
 use crate::voting::UsedEpochs;
+use crate::wire::HeartbeatKind;
 
 /// The capacity that the queues of effects keep.
-const KEPT_EFFECTS: usize = 128;
+const KEPT_EFFECTS: usize = 32;
 
 /// The replication state that the server reports to the cluster state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -106,6 +108,8 @@ pub struct Cluster {
     pub(crate) predecessor_paused_at: Option<i64>,
     /// When this node last made way for its master in a manual failover, with all data; 0 if it has not.
     pub(crate) made_way_at: u64,
+    /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
+    pub(crate) promoted_at: u64,
     /// Set while the process is ending.
     pub(crate) leaving: Option<Leaving>,
     /// Set while a replica may have newer data than this master has loaded.
@@ -114,10 +118,13 @@ pub struct Cluster {
     pub(crate) seeds: SeedAddresses,
     pub(crate) group: Group,
     pub(crate) role_balance: RoleBalance,
+    /// Whether a master was without replicas at the last look, or the table has changed since (`migration`).
+    pub(crate) may_have_orphans: bool,
     /// Since when news has been waiting for its save.
     pub(crate) unsaved_since: Option<u64>,
     pub(crate) bans: Bans,
     pub(crate) links: Links,
+    pub(crate) outbox: Outbox,
     pub(crate) access: Access,
     pub(crate) siblings: Siblings,
     /// The ID of this node's process; set only when the process has several cores.
@@ -179,14 +186,17 @@ impl Cluster {
             predecessor_paused_at: None,
             leaving: None,
             made_way_at: 0,
+            promoted_at: 0,
             restart: None,
             formation: Formation::default(),
             seeds: SeedAddresses::default(),
             group: Group::default(),
             role_balance: RoleBalance::default(),
+            may_have_orphans: true,
             unsaved_since: None,
             bans: Bans::default(),
             links: Links::default(),
+            outbox: Outbox::default(),
             access: Access::default(),
             siblings: Siblings::default(),
             process: None,
@@ -216,8 +226,14 @@ impl Cluster {
                 self.nodes[node].address.ip.clear(); // Learned again from the next MEET or PING.
             }
         }
+        let has_moved = self.config.announce_ip != config.announce_ip
+            || self.config.announced_ports() != config.announced_ports();
         self.config = config;
         self.update_myself();
+        // Only a PING changes an address, and on a trunk none may be due.
+        for node in self.nodes.select(|node| has_moved && node.is_seated()) {
+            self.send_heartbeat(node, HeartbeatKind::Ping, now);
+        }
         self.todo.request_save(Save::Soon);
         self.todo.update_state = true;
         self.finish(now);
@@ -363,13 +379,14 @@ impl Cluster {
     pub(crate) fn close_link(&mut self, id: LinkId) {
         if let Some(link) = self.links.remove(id) {
             self.unlink(id, &link);
-            self.queued_sends.push(Effect::Close { link: id });
+            self.queued_sends.extend(id.seat().is_none().then_some(Effect::Close { link: id }));
         }
     }
 
     /// Clears the node's reference to a link that was closed.
     pub(crate) fn unlink(&mut self, id: LinkId, link: &crate::links::Link) {
         let Some(node) = link.node else { return };
+        self.stop_vouching_for(node);
         let slot = if link.inbound { &mut self.nodes[node].inbound } else { &mut self.nodes[node].link };
         if *slot == Some(id) {
             *slot = None;
@@ -432,8 +449,21 @@ impl Cluster {
         self.notify_siblings(now);
         self.hasten_tick(now);
         self.report_released_slots();
+        self.flush_outbox();
+        if self.todo.save.is_some() {
+            // Any row may have changed.
+            self.stop_vouching_before(u64::MAX);
+            self.may_have_orphans = true;
+        }
         self.emit_save(now);
         self.effects.extend(self.queued_sends.drain(..));
+    }
+
+    /// Ends an event whose news reaches the siblings by itself.
+    pub(crate) fn finish_shared_event(&mut self, now: u64) {
+        let had_news = self.siblings.has_pending_news;
+        self.finish(now);
+        self.siblings.has_pending_news &= had_news || self.outbox.core().is_none();
     }
 
     /// Reports the slots that left this node's shard, so that the server drops shard channels and cached data for

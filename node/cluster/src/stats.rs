@@ -16,7 +16,7 @@ pub(crate) const TYPE_NAMES: [&str; 11] = [
 ];
 
 /// Whether packets of this type carry a published message.
-pub(crate) fn is_pubsub(kind: u16) -> bool {
+fn is_pubsub(kind: u16) -> bool {
     TYPE_NAMES.get(usize::from(kind)).is_some_and(|name| name.starts_with("publish"))
 }
 
@@ -41,6 +41,28 @@ pub struct Stats {
     pub malformed: u64,
     /// Links that were closed for lack of a proof.
     pub refused_links: u64,
+}
+
+impl Stats {
+    pub(crate) fn count_sent(&mut self, kind: u16, len: usize) {
+        if let Some(count) = self.sent.get_mut(usize::from(kind)) {
+            *count += 1;
+        }
+        self.bytes_sent += len as u64;
+        if is_pubsub(kind) {
+            self.pubsub_bytes_sent += len as u64;
+        }
+    }
+
+    /// The total of the bytes is counted as they arrive.
+    pub(crate) fn count_received(&mut self, kind: u16, len: usize) {
+        if let Some(count) = self.received.get_mut(usize::from(kind)) {
+            *count += 1;
+        }
+        if is_pubsub(kind) {
+            self.pubsub_bytes_received += len as u64;
+        }
+    }
 }
 
 impl crate::Cluster {

@@ -6,12 +6,13 @@ use crate::heartbeat::FULL_HEARTBEATS;
 use crate::links::LinkId;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
+use crate::trunk::Transport;
 use crate::wire::HeartbeatKind;
 
 /// Time between ticks, ms.
 pub(crate) const TICK_MS: u64 = 100;
 /// The longest time between ticks, used when there is nothing to do, ms.
-const IDLE_TICK_MS: u64 = 500;
+pub(crate) const IDLE_TICK_MS: u64 = 500;
 /// Time between random pings, ms.
 const RANDOM_PING_MS: u64 = 1000;
 /// Additional delay per sibling before it pings a quiet node, ms.
@@ -39,6 +40,7 @@ impl Cluster {
         if now >= self.next_tick {
             let next_ping = self.run_tick(now);
             self.next_tick = self.poll_deadline(now).min(now + self.next_tick_delay(next_ping, now));
+            self.tend_trunks(now);
         } else {
             self.todo.failover = true;
         }
@@ -56,7 +58,9 @@ impl Cluster {
         self.share_pongs(&siblings);
         self.watch_siblings(&siblings, place, now);
         self.send_pending_news(now);
+        self.fill_seats(now);
         self.keep_links(now);
+        self.review_vouching(now);
         if now >= self.next_random_ping {
             self.next_random_ping = now + RANDOM_PING_MS;
             self.random_pings += 1;
@@ -101,8 +105,10 @@ impl Cluster {
         if self.nodes.count(Count::Peers) == 0 {
             return next_ping;
         }
-        for (index, node) in
-            self.nodes.iter().filter(|(_, n)| !n.is_myself() && !n.sibling && !n.in_handshake())
+        for (index, node) in self
+            .nodes
+            .watched()
+            .filter(|(_, n)| !n.is_written_off() && !n.is_myself() && !n.sibling && !n.in_handshake())
         {
             let interval = self.ping_interval_of(index, interval);
             if node.ping_sent != 0
@@ -114,6 +120,7 @@ impl Cluster {
                 next_ping = next_ping.min(node.pong_received + interval + 1);
             }
         }
+        due.sort_unstable_by_key(|(index, _)| &self.nodes[*index].id);
         for (index, interval) in due {
             self.check_node(index, interval, now);
             next_ping = next_ping.min(self.nodes[index].ping_sent + interval + 1);
@@ -130,14 +137,16 @@ impl Cluster {
 
     /// Time until the next tick has work to do, ms.
     fn next_tick_delay(&self, next_ping: u64, now: u64) -> u64 {
-        let is_late = |node: &Node| node.ping_sent != 0 && now >= node.ping_sent + TICK_MS;
-        if !self.is_idle() || (self.nodes.count(Count::Pinged) > 0 && self.nodes().any(is_late)) {
+        let is_late = |(_, node): (_, &Node)| {
+            node.ping_sent != 0 && now >= node.ping_sent + TICK_MS && !node.is_written_off()
+        };
+        if !self.is_idle() || (self.nodes.count(Count::Pinged) > 0 && self.nodes.watched().any(is_late)) {
             return TICK_MS;
         }
         next_ping.min(self.next_random_ping).saturating_sub(now).clamp(TICK_MS, IDLE_TICK_MS)
     }
 
-    /// Whether all nodes are reachable, and this node has no work in progress.
+    /// Whether all nodes that matter are reachable, and this node has no work in progress.
     fn is_idle(&self) -> bool {
         self.is_ok()
             && !self.manual.in_progress()
@@ -146,7 +155,9 @@ impl Cluster {
             && self.siblings.heard.is_empty()
             && !self.siblings.has_pending_news
             && self.config.node_timeout >= MIN_IDLE_TICKS * IDLE_TICK_MS
-            && self.nodes.count(Count::Unreachable) + self.nodes.count(Count::Unlinked) == 0
+            && !self.outbox.awaits_tick()
+            && self.nodes.count(Count::Unreachable).max(self.nodes.count(Count::Unlinked))
+                == self.nodes.count(Count::WrittenOff)
     }
 
     /// Brings the next tick forward if the last event left work to do.
@@ -187,10 +198,14 @@ impl Cluster {
         if self.nodes.count(Count::Unlinked) == 0 {
             return;
         }
-        let unlinked = self.nodes.select(|node| node.link.is_none() || node.in_handshake());
+        let unlinked = self.nodes.select_watched(Node::is_unlinked);
         let is_absent = |node: &Node| {
             let is_silent = node.ping_sent != 0 && now.saturating_sub(node.ping_sent) > ABSENT_MS;
-            is_silent && node.link.is_none() && node.inbound.is_none() && !node.in_handshake()
+            is_silent
+                && node.link.is_none()
+                && node.inbound.is_none()
+                && !node.in_handshake()
+                && !node.is_wanted
         };
         let absent = unlinked.iter().filter(|node| is_absent(&self.nodes[**node])).count();
         let one_in = ((absent / CONNECTS_PER_TICK) as u64)
@@ -211,7 +226,12 @@ impl Cluster {
         if row.in_handshake() && now.saturating_sub(row.created) > self.handshake_timeout() {
             self.remove_node(node);
         } else if row.link.is_none() && !row.address.ip.is_empty() {
+            if row.transport == Transport::Standard && row.is_unreachable() && row.inbound.is_none() {
+                self.nodes[node].transport = Transport::Unknown; // The switch waits for it on behalf of all cores.
+            }
             self.open_link(node, now);
+        } else if row.link.is_some() && !row.in_handshake() {
+            self.want_trunk(node, now);
         }
     }
 
@@ -238,7 +258,7 @@ impl Cluster {
         let since = |at: u64| now.saturating_sub(at);
         let (waiting, silent) = (since(row.ping_sent), since(row.data_received));
         if let Some(link) = row.link.filter(|_| row.ping_sent != 0 && waiting > timeout / 2) {
-            let age = self.links.get(link).map_or(0, |link| since(link.created));
+            let age = self.links.created(link).map_or(0, since);
             // Pings that keep coming on the other link do not prove that this one works.
             let unanswered = silent > timeout / 2 || waiting > 2 * timeout;
             let open = self.links.get(link).is_some_and(|link| link.connected);

@@ -20,7 +20,7 @@ use runtime::log::{notice, warning};
 use runtime::ring::{Api, ClientRing};
 use runtime::{allocator, executor, log, ring};
 
-use crate::cluster_node::bus;
+use crate::cluster_node::{bus, trunks};
 use crate::core::event_loop::EventLoop;
 use crate::core::message::Message;
 use crate::core::{Core, Shared, cron};
@@ -87,7 +87,8 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
     let group = group::load(&config, &locations[0], &clusters)?;
     let nodes = clusters.iter().map(|cluster| cluster.nodes().count()).max().unwrap_or(0);
-    let config = descriptors::raise_limit(config, count, nodes);
+    // Which nodes need sockets on every core is not known yet. Clients give way when it is.
+    let config = descriptors::raise_limit(config, count, 2 * nodes.saturating_sub(count));
     let explain = |failure| ports::explain(failure, &config, count);
     let listeners = Listeners::open(&config, count).map_err(explain)?;
     let shared = Arc::new(Shared::new(&config, count));
@@ -239,6 +240,7 @@ fn start_cores(
 ) -> Result<Vec<executor::Running>, String> {
     store::hash::set_hash_seed(random_u64());
     let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
+    trunks::start(process, &setups[0].shared, &ids)?;
     let (report, reports) = channel();
     let (mut running, mut signals) = (Vec::new(), Vec::new());
     for (i, setup) in setups.into_iter().enumerate() {
@@ -281,6 +283,7 @@ fn core_main(
     Core::set_self_ref(&core);
     let listeners: Vec<_> = setup.bus.iter().chain(&setup.metrics).map(AsRawFd::as_raw_fd).collect();
     bus::open(&core, setup.bus);
+    trunks::attach(&core);
     serve::open(&core, setup.metrics);
     if report.send(Ok(())).is_err() || may_run.recv().is_err() {
         // The start has failed, and the main thread is ending the process.

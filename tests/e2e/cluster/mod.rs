@@ -7,6 +7,7 @@ mod newer_commands;
 mod newer_peers;
 mod redis_migration;
 mod tools;
+mod trunks;
 
 use kit::{Process, ringmaster, run, wait_until};
 

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use sim::lost_machines::{Loss, lose};
 use sim::mass_join::storm;
-use sim::{Options, run_seed};
+use sim::{Options, run_seed, size};
 
 /// Simulated servers count their memory as real ones do.
 #[global_allocator]
@@ -42,6 +42,11 @@ fn main() -> ExitCode {
             let timeout = rest.get(1).copied().unwrap_or(15_000);
             report(storm(1, *count as usize, cores, timeout))
         }
+        (Some("--size"), [machines @ 3..=1000, cores @ 1..=1000]) => {
+            let costs = size::measure(*machines as usize, *cores as usize, !standard);
+            println!("{}", costs.as_ref().map_or_else(String::clone, ToString::to_string));
+            ExitCode::from(u8::from(costs.is_err()))
+        }
         (Some("--lose"), [masters @ 3..=16384, machines @ 3..=16384, rest @ ..]) => {
             let (masters, machines) = (*masters as usize, *machines as usize);
             let replicas = rest.first().copied().unwrap_or(1) as usize;
@@ -52,6 +57,7 @@ fn main() -> ExitCode {
         _ => {
             eprintln!("{}", server::USAGE);
             eprintln!("sim [--moves] [--small] [--disk MS] (--seed N [--trace] | --seeds FROM COUNT)");
+            eprintln!("sim [--standard] --size MACHINES CORES");
             eprintln!("sim --storm NODES [CORES [TIMEOUT_MS]]");
             eprintln!(
                 "sim [--silent] [--standard] --lose MASTERS MACHINES [REPLICAS [TIMEOUT_MS [LIMIT_MS]]]"

@@ -172,3 +172,12 @@ fn old_news_does_not_end_a_minority() {
     let options = Options { masters: 3, replicas: 2, ..Options::of_seed(9933) };
     run_seed(9933, options).unwrap_or_else(|why| panic!("--small --seed 9933: {why}"));
 }
+
+#[test]
+fn the_cost_of_a_cluster_follows_its_machines() {
+    let costs = sim::size::measure(4, 12, true).unwrap();
+    assert_eq!(costs.connections, 4 * 6, "four for each pair");
+    assert!(costs.one_down.connects <= 3 && costs.writable_in_ms < 1000, "{costs}");
+    // Each replica pings its master, and each core gossips to a sibling. Pings between all would be ten more.
+    assert!(costs.idle.packets < 48 * 5 && costs.idle.writes == 0, "{costs}");
+}

@@ -133,6 +133,15 @@ struct Exchange {
 type Read = Result<Option<(Frame, usize)>, Refusal>;
 
 impl Guard {
+    /// The guard of a trunk, whose ends both understand challenges.
+    pub(crate) fn of_trunk() -> Guard {
+        Guard { can_prove: true, ..Guard::default() }
+    }
+
+    pub(crate) fn is_challenged(&self) -> bool {
+        self.exchange.as_ref().is_some_and(|exchange| exchange.peer_nonce.is_some())
+    }
+
     /// Reads the frame at the start of `input`, and returns it with its length. Call [`Guard::due`] after each.
     ///
     /// # Errors

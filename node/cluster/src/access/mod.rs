@@ -17,6 +17,7 @@ use crate::census::Count;
 use crate::effects::Effect;
 use crate::links::{Link, LinkId};
 use crate::state::Cluster;
+use crate::trunk::Settings;
 
 /// What [`Cluster::bus_access`] says if any host may join.
 pub const OPEN: &str = "open";
@@ -126,6 +127,18 @@ impl Cluster {
         self.review_links(now);
         if !self.queued_sends.is_empty() {
             self.finish(now);
+        }
+    }
+
+    /// The settings for the switch of this process. They change with the configuration and the policy.
+    pub fn switch_settings(&self) -> Settings {
+        Settings {
+            node_timeout: self.config.node_timeout,
+            ping_interval: self.config.ping_interval_ms(),
+            sendbuf_limit: self.config.link_sendbuf_limit,
+            secrets: self.access.secrets.clone(),
+            needs_proof: self.access.policy.secret.is_some(),
+            random: self.access.policy.random,
         }
     }
 
@@ -265,11 +278,17 @@ impl Cluster {
 
     /// Closes a link at the request of its guard.
     pub(crate) fn refuse_link(&mut self, id: LinkId, refusal: Refusal, now: u64) {
-        let fault = match refusal {
-            Refusal::Malformed(error) => return self.refuse_packet(id, error),
-            Refusal::NoProof => "no proof",
-            Refusal::WrongProof => "a wrong proof",
-        };
+        if let Refusal::Malformed(error) = refusal {
+            return self.refuse_packet(id, error);
+        }
+        let peer = self.links.get(id).map(|link| link.peer_ip.clone()).unwrap_or_default();
+        self.note_refusal(&peer, refusal, now);
+        self.close_link(id);
+    }
+
+    /// Counts and logs that `peer` has not proved what it must.
+    pub(crate) fn note_refusal(&mut self, peer: &str, refusal: Refusal, now: u64) {
+        let fault = if refusal == Refusal::NoProof { "no proof" } else { "a wrong proof" };
         let rule = match self.access.restriction {
             Restriction::Secret | Restriction::None => "All nodes need the same cluster-secret.",
             Restriction::Strangers => {
@@ -281,25 +300,26 @@ impl Cluster {
                  server."
             }
         };
-        let peer = self.links.get(id).map(|link| link.peer_ip.clone()).unwrap_or_default();
         self.stats.refused_links += 1;
         self.warn_of_refusal(
             format!("Refused a cluster bus link with {peer}, which gave {fault}. {rule}"),
             now,
         );
-        self.close_link(id);
     }
 
     /// Tells the operator if the other end has closed a link instead of admitting this node.
     pub(crate) fn note_rejection(&mut self, link: &Link, now: u64) {
         if !link.inbound && link.guard.is_negotiating() && !link.guard.is_proven() {
-            let peer = &link.peer_ip;
-            let text = format!(
-                "A node at {peer} closed a cluster bus link before admitting this node. If this persists, compare \
-                 cluster-secret and the passwords, and see its log."
-            );
-            self.warn_of_refusal(text, now);
+            self.warn_of_rejection(&link.peer_ip, now);
         }
+    }
+
+    pub(crate) fn warn_of_rejection(&mut self, peer: &str, now: u64) {
+        let text = format!(
+            "A node at {peer} closed a cluster bus link before admitting this node. If this persists, compare \
+             cluster-secret and the passwords, and see its log."
+        );
+        self.warn_of_refusal(text, now);
     }
 
     fn warn_of_refusal(&mut self, text: String, now: u64) {

@@ -207,7 +207,7 @@ impl Cluster {
         let nodes = &self.nodes;
         let find = |id| nodes.find(id).map(|node| &nodes[node]);
         self.in_sync.replaced.retain(|id| find(*id).is_some_and(Node::is_replica));
-        if !self.in_sync.sets.is_empty() {
+        if self.in_sync.sets.values().any(|set| find(set.master).is_none()) {
             let shards: BTreeSet<NodeId> = nodes.iter().map(|(_, node)| node.shard_id).collect();
             self.in_sync.sets.retain(|shard, set| shards.contains(shard) || find(set.master).is_some());
         }

@@ -29,6 +29,7 @@ pub fn frame_len(input: &[u8]) -> Result<Option<usize>, WireError> {
         kind::PING | kind::PONG | kind::MEET => MAX_PING_LEN,
         // [`decode`] checks their exact lengths.
         kind::FAIL | kind::AUTH_REQUEST | kind::AUTH_ACK | kind::MFSTART | kind::UPDATE => MAX_PING_LEN,
+        kind::TRUNK => LIGHT_HEADER_LEN + crate::trunk::frame::MAX_PAYLOAD,
         _ => MAX_PACKET_LEN,
     };
     if announced < least || announced > most {

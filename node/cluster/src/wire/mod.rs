@@ -76,6 +76,8 @@ pub(crate) mod kind {
     pub const MFSTART: u16 = 8;
     pub const MODULE: u16 = 9;
     pub const PUBLISH_SHARD: u16 = 10;
+    /// A frame of a trunk. It never appears on the standard bus.
+    pub const TRUNK: u16 = 0x7000;
 }
 
 /// Message flags (first byte).
@@ -126,6 +128,8 @@ pub mod revision {
     pub const SPLIT_SLOTS: u8 = 1;
     /// It answers a challenge (see [`crate::access`]).
     pub const PROOFS: u8 = 2;
+    /// Its process accepts trunks (see [`crate::trunk`]).
+    pub const TRUNKS: u8 = 3;
 }
 
 /// The packet header, which describes the sender.

@@ -163,8 +163,8 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
         let failed = |reason: String| SetError::Failed((*name).to_owned(), reason);
         match *name {
             "maxclients" => {
-                let nodes = core.cluster.nodes().count();
-                process::descriptors::make_room(config.limits.maxclients, process.core_count(), nodes);
+                let bus = core.cluster.sockets_needed(process.core_count());
+                process::descriptors::make_room(config.limits.maxclients, process.core_count(), bus);
             }
             "dir" => {
                 let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;

@@ -1,4 +1,4 @@
-//! The I/O of the cluster bus.
+//! The I/O of the standard cluster bus.
 //!
 //! The cluster state machine (`cluster`) decides what to connect to and what to send, and handles what is received.
 //! Links are few and carry little traffic, so they are served by tasks instead of the client code path. Each open link
@@ -19,6 +19,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use bytes::Bytes;
+use cluster::trunk::frame;
 use cluster::{Cluster, ConnectFailure, LinkId};
 use futures_lite::future;
 use runtime::executor;
@@ -28,8 +29,9 @@ use rustls::ClientConfig;
 use socket2::SockRef;
 use tls::channel::Channel;
 
-use crate::cluster_node::ClusterNode;
+use crate::cluster_node::trunks;
 use crate::core::Core;
+use crate::process::env::Env;
 use crate::process::settings;
 use crate::scheduler::Scheduler;
 
@@ -147,14 +149,37 @@ impl Bus {
     }
 }
 
-/// The address from which to connect to `peer`, which connects back to the address that it sees.
-fn source_address(core: &Core, peer: IpAddr) -> Option<IpAddr> {
-    let config = core.env.config();
-    let fits = |ip: &IpAddr| ip.is_ipv4() == peer.is_ipv4() && ip.is_loopback() == peer.is_loopback();
-    let bound = core.node.bus.addresses.iter().copied().find(fits);
-    bound
-        .filter(|ip| !config.cluster.bind.is_empty() && !ip.is_unspecified())
-        .or(settings::source_address(config))
+/// How to connect to a bus port.
+#[derive(Clone)]
+pub(super) struct Dialing {
+    /// The addresses of `cluster-bind`. A peer connects back to the address that it sees.
+    bound: Vec<IpAddr>,
+    source: Option<IpAddr>,
+    limit: Duration,
+    tls: Option<Arc<ClientConfig>>,
+}
+
+impl Dialing {
+    pub(super) fn new(env: &Env, bus: &Bus, tls: Option<Arc<ClientConfig>>) -> Dialing {
+        let config = env.config();
+        let bound = if config.cluster.bind.is_empty() { Vec::new() } else { bus.addresses.clone() };
+        let limit = Duration::from_millis(config.cluster.node_timeout.max(1));
+        Dialing { bound, source: settings::source_address(config), limit, tls }
+    }
+
+    pub(super) async fn connect(self, ip: &str, port: u16) -> Result<Channel, ConnectFailure> {
+        let address = executor::resolve(ip, port).await.map_err(|_| ConnectFailure::Unreachable)?;
+        let fits =
+            |ip: &IpAddr| ip.is_ipv4() == address.is_ipv4() && ip.is_loopback() == address.ip().is_loopback();
+        let source = self.bound.into_iter().find(fits).filter(|ip| !ip.is_unspecified()).or(self.source);
+        Channel::connect(address, source, self.limit, self.tls).await.map_err(|e| {
+            if e.kind() == io::ErrorKind::InvalidData {
+                verbose!("The TLS handshake with {ip}:{port} on the cluster bus failed: {e}");
+            }
+            let refused = e.kind() == io::ErrorKind::ConnectionRefused;
+            if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable }
+        })
+    }
 }
 
 /// Ends the sleep of an idle core if the state machine has a deadline before its end.
@@ -165,9 +190,8 @@ fn wake_cron(scheduler: &mut Scheduler, cluster: &mut Cluster) {
 /// Connects `link` to the bus port of another node, and reports the outcome to the cluster state machine.
 pub fn connect_link(core: &mut Core, link: LinkId, ip: String, port: u16) {
     core.node.bus.add(link);
-    let (limit, tls) =
-        (Duration::from_millis(core.env.config().cluster.node_timeout.max(1)), core.tls.to_nodes());
-    core.spawn(move |core| connect(core, link, (ip, port), limit, tls));
+    let dialing = Dialing::new(&core.env, &core.node.bus, core.tls.to_nodes());
+    core.spawn(move |core| connect(core, link, (ip, port), dialing));
 }
 
 /// Queues a packet, unless its link is closed.
@@ -208,7 +232,12 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
                     continue;
                 };
                 if let Some(link) = borrowed.bus_cluster().link_accepted(&peer, &local, now) {
-                    start_link(&core, &mut borrowed.node, link, stream);
+                    executor::spawn_local(begin_accepted(
+                        core.clone(),
+                        link,
+                        borrowed.node.bus.add(link),
+                        stream,
+                    ));
                 }
                 wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
             }
@@ -220,20 +249,32 @@ async fn accept(core: Rc<RefCell<Core>>, listener: Listener) {
     }
 }
 
-async fn connect(
-    core: Rc<RefCell<Core>>,
-    link: LinkId,
-    (ip, port): (String, u16),
-    limit: Duration,
-    tls: Option<Arc<ClientConfig>>,
-) {
-    let connected = match executor::resolve(&ip, port).await {
-        Ok(address) => {
-            let source = source_address(&core.borrow_mut(), address.ip());
-            Channel::connect(address, source, limit, tls).await
+/// Reads enough of an accepted connection to know whether it is a trunk, and lets the bus thread or this core serve it.
+async fn begin_accepted(core: Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, mut stream: Channel) {
+    let knock = frame::knock();
+    let (mut first, mut len) = (vec![0; knock.len()], 0);
+    while len < knock.len() && first[..len] == knock[..len] {
+        let closed = async { outgoing.closing().await.map(|()| 0) };
+        match future::or(closed, stream.read(&mut first[len..])).await {
+            Ok(read @ 1..) => len += read,
+            _ => {
+                on_received(&mut core.borrow_mut(), link, &[]);
+                return;
+            }
         }
-        Err(e) => Err(e),
-    };
+    }
+    let borrowed = &mut *core.borrow_mut();
+    borrowed.update_cluster_facts();
+    if first[..len] == knock && borrowed.bus_cluster().release_link(link) {
+        borrowed.node.bus.close(link);
+        trunks::hand_over(borrowed, stream);
+    } else if on_received(borrowed, link, &first[..len]) {
+        start_link(&core, link, outgoing, stream);
+    }
+}
+
+async fn connect(core: Rc<RefCell<Core>>, link: LinkId, (ip, port): (String, u16), dialing: Dialing) {
+    let connected = dialing.connect(&ip, port).await;
     let borrowed = &mut *core.borrow_mut();
     if !borrowed.node.bus.end_attempt(link) {
         return; // The cluster state machine closed the link meanwhile.
@@ -242,24 +283,16 @@ async fn connect(
     match connected {
         Ok(stream) => {
             let (_, local) = stream.socket().ips();
-            start_link(&core, &mut borrowed.node, link, stream);
+            start_link(&core, link, borrowed.node.bus.add(link), stream);
             borrowed.bus_cluster().link_connected(link, &local, now);
         }
-        Err(e) => {
-            if e.kind() == io::ErrorKind::InvalidData {
-                verbose!("The TLS handshake with {ip}:{port} on the cluster bus failed: {e}");
-            }
-            let refused = e.kind() == io::ErrorKind::ConnectionRefused;
-            let failure = if refused { ConnectFailure::Refused } else { ConnectFailure::Unreachable };
-            borrowed.bus_cluster().link_failed(link, failure, now);
-        }
+        Err(failure) => borrowed.bus_cluster().link_failed(link, failure, now),
     }
     wake_cron(&mut borrowed.scheduler, &mut borrowed.cluster);
 }
 
-/// Registers an open link and starts its two tasks.
-fn start_link(core: &Rc<RefCell<Core>>, node: &mut ClusterNode, link: LinkId, stream: Channel) {
-    let outgoing = node.bus.add(link);
+/// Starts the two tasks of an open link.
+fn start_link(core: &Rc<RefCell<Core>>, link: LinkId, outgoing: Rc<Outgoing>, stream: Channel) {
     executor::spawn_local(write(core.clone(), link, outgoing, stream.duplicate()));
     executor::spawn_local(read(core.clone(), link, stream));
 }

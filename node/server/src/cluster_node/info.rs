@@ -7,7 +7,7 @@ use crate::telemetry::Fields;
 
 /// The number of bus links, and who may open one.
 pub fn add_connections(cluster: &Cluster, fields: &mut Fields) {
-    fields.sum("cluster_connections", cluster.links_view().len());
+    fields.sum("cluster_connections", cluster.connection_count());
     fields.first("ringmaster_bus_access", cluster.bus_access());
     fields.sum("ringmaster_bus_refused_links", cluster.refused_links());
 }
@@ -19,5 +19,5 @@ pub fn add_cluster(env: &Env, for_ingress: bool, fields: &mut Fields) {
 
 /// The memory of the send buffers of the links, in bytes.
 pub fn link_memory(cluster: &Cluster) -> u64 {
-    cluster.links_view().iter().map(|link| link.send_buffer as u64).sum()
+    cluster.backlog() as u64
 }

@@ -1,6 +1,7 @@
 //! A core as a cluster node: the I/O and the commands around the state machine in the crate `cluster`.
 //!
 //! - `bus`: the links to other nodes. `access`: who may use them.
+//! - `trunks`: the links that all cores share, and their thread.
 //! - `nodes_file`: saves `nodes.conf`, and holds back what announces a change until it is on disk.
 //! - `quick_file`: the changes that are not in `nodes.conf` yet, for a start after a crash.
 //! - `seeds`: meets the nodes in `cluster-seeds`.
@@ -25,6 +26,7 @@ mod slots_reply;
 pub mod standalone;
 #[cfg(test)]
 mod tests;
+pub mod trunks;
 
 pub use bus::{connect_link, send_packet};
 pub use seeds::meet_seeds;
@@ -44,6 +46,8 @@ pub struct ClusterNode {
     /// The versions of the configuration and of the users that the policy of the bus comes from.
     policy_versions: Option<(u64, u64)>,
     has_warned_of_open_bus: bool,
+    /// The version of the configuration, and the TLS files, that the bus thread was last told of.
+    switch_version: Option<(u64, Option<u64>)>,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
     promoted_at: Option<u64>,

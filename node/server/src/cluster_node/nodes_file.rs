@@ -17,6 +17,7 @@ use std::path::PathBuf;
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
+use cluster::trunk::Order;
 use cluster::{LinkId, Save, Write};
 use config::durable::{Replacement, write_atomically};
 use config::reason;
@@ -108,6 +109,12 @@ pub fn send_packet_when_saved(core: &mut Core, link: LinkId, bytes: Bytes) {
     send_or_hold(core, HeldMessage::Packet(link, bytes));
 }
 
+/// Like [`send_when_saved`], for an order to the bus thread.
+pub fn order_when_saved(core: &mut Core, order: Order) {
+    let send = if order.awaits_save() { send_or_hold } else { send_held };
+    send(core, HeldMessage::Order(order));
+}
+
 fn send_or_hold(core: &mut Core, held: HeldMessage) {
     if let Some(held) = core.node.nodes_file.pass_or_hold(held) {
         send_held(core, held);
@@ -122,6 +129,7 @@ fn send_held(core: &mut Core, held: HeldMessage) {
             Announcement::HandoverTaken(id) => Message::HandoverTaken(*id),
         }),
         HeldMessage::Packet(link, bytes) => super::send_packet(core, link, bytes),
+        HeldMessage::Order(order) => core.shared.bus_mail.order(core.env.index(), &order),
     }
 }
 

@@ -13,6 +13,7 @@ use std::{io, mem};
 
 use base::NodeId;
 use bytes::Bytes;
+use cluster::trunk::Order;
 use cluster::{Cluster, Found, FsyncBarrier, LinkId, Save, SiblingMessage, Write};
 use config::durable::{Replacement, write_atomically};
 use config::{Config, reason};
@@ -39,6 +40,8 @@ pub enum Announcement {
 pub(super) enum HeldMessage {
     /// Bytes for another node.
     Packet(LinkId, Bytes),
+    /// An order for the bus thread.
+    Order(Order),
     /// A message for the sibling with this core number.
     Message(u16, Announcement),
 }
@@ -248,7 +251,8 @@ impl NodesFile {
     /// Returns `held` if it may leave now. Otherwise holds it until the changes that it announces are on disk, or drops
     /// it if it is a packet and writing fails.
     pub(super) fn pass_or_hold(&mut self, held: HeldMessage) -> Option<HeldMessage> {
-        if self.failing && !self.has_saved(self.save_to_await()) && matches!(held, HeldMessage::Packet(..)) {
+        let is_packet = !matches!(held, HeldMessage::Message(..) | HeldMessage::Order(Order::Rename(_)));
+        if self.failing && !self.has_saved(self.save_to_await()) && is_packet {
             return None; // Packets would pile up while writing fails, and other nodes tolerate their loss.
         }
         self.barrier.pass_or_hold(held)

@@ -11,7 +11,7 @@ use runtime::log;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::cluster_node::maintenance::notify::{notify_of_failover, notify_of_slot_moves};
 use crate::cluster_node::nodes_file::{
-    Announcement, save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
+    Announcement, order_when_saved, save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
 };
 use crate::core::Core;
 use crate::group;
@@ -23,6 +23,7 @@ use crate::{blocking, cluster_node, migration, pubsub, replication, storage, wri
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
     pub fn run_cluster_timers(&mut self) {
+        cluster_node::trunks::take_notices(self);
         let now = self.env.bus_now();
         self.update_cluster_facts();
         if self.cluster.next_deadline() <= now {
@@ -87,6 +88,7 @@ impl Core {
             }
             Effect::Connect { link, ip, port } => cluster_node::connect_link(self, link, ip, port),
             Effect::Send { link, bytes } => send_packet_when_saved(self, link, bytes),
+            Effect::Switch(order) => order_when_saved(self, order),
             Effect::Close { link } => self.node.close_link(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
             Effect::DeleteKeys(_) | Effect::ReportKeys { .. } if self.loading.is_loading() => {}
@@ -222,6 +224,7 @@ impl Core {
         let on = config.persistence.appendonly;
         self.apply_config(version, config);
         self.node.update_policy(&self.env, &mut self.cluster);
+        cluster_node::trunks::configure(self);
         if storage::set_aof_enabled(self, on).is_err() {
             storage::retry_aof(self);
         }
@@ -275,18 +278,20 @@ impl Core {
         self.cluster.set_replication(self.replication.facts());
         group::update_facts(self);
         self.node.update_policy(&self.env, &mut self.cluster);
+        cluster_node::trunks::configure(self);
     }
 }
 
 /// Whether an effect leaves the slots, the keys and the role of this core alone.
 fn is_traffic(effect: &Effect) -> bool {
-    use Effect::{Close, Connect, Log, Module, Publish, Send, Sibling};
+    use Effect::{Close, Connect, Log, Module, Publish, Send, Sibling, Switch};
     matches!(
         effect,
         Log { .. }
             | Sibling { .. }
             | Connect { .. }
             | Send { .. }
+            | Switch(_)
             | Close { .. }
             | Module { .. }
             | Publish { .. }

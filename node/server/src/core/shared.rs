@@ -5,6 +5,7 @@ use std::sync::atomic::AtomicBool;
 
 use config::Config;
 
+use crate::cluster_node::trunks::Mail;
 use crate::coordinator::Turns;
 use crate::eviction::shared::SharedMemory;
 use crate::group::SharedGroup;
@@ -22,6 +23,8 @@ pub struct Shared {
     pub journals: Journals,
     /// The turns of the cores at the coordinator lock.
     pub turns: Turns,
+    /// What the cores and the bus thread have for each other.
+    pub bus_mail: Mail,
     /// The subscriptions of each core.
     pub directories: Vec<Arc<Directory>>,
     /// Some core has had a function library or a search index.
@@ -47,6 +50,7 @@ impl Shared {
         Shared {
             journals: Journals::new(cores),
             turns: Turns::new(cores),
+            bus_mail: Mail::new(cores),
             directories: (0..cores).map(|_| Arc::default()).collect(),
             has_definitions: AtomicBool::new(false),
             memory: SharedMemory::new(cores),

@@ -15,6 +15,7 @@ mod requests;
 mod restore;
 mod stream;
 mod text;
+mod trunk;
 
 /// A fuzz target.
 pub struct Target {
@@ -42,6 +43,7 @@ pub const TARGETS: &[Target] = &[
     acl::TARGET,
     http::TARGET,
     bus::TARGET,
+    trunk::TARGET,
     nodes_conf::TARGET,
     rdb_file::TARGET,
     restore::TARGET,

@@ -31,8 +31,6 @@ pub struct Checks {
     pub longest_in_minority: u64,
     /// Number of packets sent by all nodes.
     pub packets: u64,
-    /// Number of bytes in these packets.
-    pub bytes: u64,
 }
 
 impl Default for Checks {
@@ -46,7 +44,6 @@ impl Default for Checks {
             moved: [0; SLOT_BYTES],
             longest_in_minority: 0,
             packets: 0,
-            bytes: 0,
         }
     }
 }
@@ -55,7 +52,6 @@ impl Checks {
     /// Checks a packet that is being sent.
     pub fn sent(&mut self, bytes: &[u8]) {
         self.packets += 1;
-        self.bytes += bytes.len() as u64;
         if bytes[13] != AUTH_ACK || bytes.len() != HEADER_LEN {
             return;
         }

@@ -4,9 +4,11 @@
 
 use base::NodeId;
 use bytes::Bytes;
+use cluster::trunk::Order;
 use cluster::{FsyncBarrier, LinkId, Save, SiblingMessage, Write};
 
 use crate::checks::Claim;
+use crate::network::Socket;
 use crate::world::{Event, World};
 
 /// A message that may have to wait for fsync.
@@ -14,6 +16,8 @@ use crate::world::{Event, World};
 pub enum PendingMessage {
     /// Data for another node.
     Packet(LinkId, Bytes),
+    /// An order for the switch.
+    Order(Order),
     /// A message for another core of the same process.
     Message(NodeId, SiblingMessage),
 }
@@ -53,6 +57,8 @@ impl World {
     fn write(&mut self, i: usize, write: Write) {
         let node = &mut self.nodes[i];
         let Some(brain) = node.cluster.as_ref().filter(|_| write != Write::Nothing) else { return };
+        self.outcome.writes += 1;
+        self.outcome.written_lines += brain.nodes().size_hint().0 as u64;
         // Without faults nodes never restart, so the file is never read.
         let text = if self.options.fault_ms == 0 { String::new() } else { brain.nodes_conf() };
         if write == Write::Soon {
@@ -114,8 +120,9 @@ impl World {
         match saying {
             PendingMessage::Packet(link, bytes) => {
                 self.checks.sent(&bytes);
-                self.send(i, link, bytes);
+                self.send(i, Socket::Link(link), bytes);
             }
+            PendingMessage::Order(order) => self.order(i, order),
             PendingMessage::Message(to, message) => {
                 if let SiblingMessage::Packet(bytes) = &message {
                     self.checks.sent(bytes);

@@ -27,7 +27,7 @@ impl World {
         self.nodes.last().map_or(0, |node| node.process + 1)
     }
 
-    fn cores_of(&self, process: usize) -> Vec<usize> {
+    pub(crate) fn cores_of(&self, process: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|i| self.nodes[*i].process == process).collect()
     }
 
@@ -78,6 +78,7 @@ impl World {
                 }
             }
             Fault::Continue(process) => {
+                self.stop_switch(process, false);
                 for i in self.cores_of(process) {
                     self.go_on(i);
                 }
@@ -107,7 +108,13 @@ impl World {
                 self.crash_process(process, true);
             }
             4..=5 => {
-                for i in self.cores_of(process) {
+                let mut cores = self.cores_of(process);
+                if self.options.trunks && cores.len() > 1 && kind == 5 {
+                    cores = vec![cores[self.random.below(cores.len() as u64) as usize]];
+                } else {
+                    self.stop_switch(process, true);
+                }
+                for i in cores {
                     self.nodes[i].stopped = self.nodes[i].cluster.is_some();
                 }
                 let at = self.now + 50 + self.random.below(10_000);
@@ -190,6 +197,7 @@ impl World {
         if self.nodes[i].cluster.take().is_none() {
             return;
         }
+        self.switches.remove(&self.nodes[i].process);
         let node = &mut self.nodes[i];
         node.stopped = false;
         node.host_up = !host;
@@ -239,6 +247,7 @@ impl World {
                 }
             }
         }
+        self.take_notices(i);
         self.with(i, |brain, now| brain.tick(now));
     }
 

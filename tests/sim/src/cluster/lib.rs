@@ -10,10 +10,12 @@
 //! - `node`: a process or core with its clock difference, its `nodes.conf` (synced or not) and its replication offset;
 //! - `disk`: files that are saved asynchronously, as in the server;
 //! - `setup`, `world`, `links`: the initial state, the event queue, and the effect of each event;
+//! - `switches`: the trunks between processes;
 //! - `faults`: the faults and when they occur;
 //! - `moves`, `move_replicas`, `fix`: slot migrations during faults (optional), and the repair afterwards;
 //! - `checks`: the invariants, checked after every event, and convergence after all faults have ended;
 //! - `lost_machines`: the time to recover from the loss of a third of the masters;
+//! - `size`: the packets, bytes and disk writes of a cluster of large machines;
 //! - `mass_join`: a thousand nodes that join at the same time, and then lose a hundred at once.
 
 pub mod checks;
@@ -28,6 +30,8 @@ pub mod moves;
 pub mod network;
 pub mod node;
 pub mod setup;
+pub mod size;
+mod switches;
 pub mod world;
 
 pub use setup::Options;

@@ -1,14 +1,15 @@
 //! The connections of nodes: opening, accepting, sending and closing.
 
 use bytes::Bytes;
-use cluster::{ConnectFailure, LinkId};
+use cluster::ConnectFailure;
+use cluster::trunk::frame;
 
-use crate::network::{ConnId, End, Segment};
+use crate::network::{ConnId, End, Segment, Socket};
 use crate::node::Waiting;
 use crate::world::{Event, World};
 
 impl World {
-    pub(crate) fn connect(&mut self, i: usize, link: LinkId, ip: &str, port: u16) {
+    pub(crate) fn connect(&mut self, i: usize, link: Socket, ip: &str, port: u16) {
         let Some(&to) = self.by_address.get(&(ip.to_string(), port)) else { return };
         let from = End { node: i, life: self.nodes[i].life, link: Some(link), open: true };
         let target = End { node: to, life: self.nodes[to].life, link: None, open: false };
@@ -49,7 +50,7 @@ impl World {
         let mut accepted = None;
         self.with(b, |brain, now| accepted = brain.link_accepted(&peer, &local, now));
         let life = self.nodes[b].life;
-        if let (Some(conn), Some(link)) = (self.net.conns.get_mut(&id), accepted) {
+        if let (Some(conn), Some(link)) = (self.net.conns.get_mut(&id), accepted.map(Socket::Link)) {
             conn.ends[1] = End { node: b, life, link: Some(link), open: true };
             self.nodes[b].links.insert(link, (id, 1));
         }
@@ -60,18 +61,21 @@ impl World {
         if !end.open || self.nodes[end.node].life != end.life {
             return None;
         }
-        if self.nodes[end.node].stopped {
+        if self.is_stopped(end) {
             self.push(self.now + 50, Event::Connected(id));
             return None;
         }
         let (link, ip) = (end.link?, self.nodes[end.node].config.announce_ip.clone().unwrap_or_default());
-        self.with(end.node, |brain, now| brain.link_connected(link, &ip, now));
-        Some(end.node)
+        match link {
+            Socket::Link(link) => self.with(end.node, |brain, now| brain.link_connected(link, &ip, now)),
+            Socket::Trunk(id) => self.with_switch(end.node, |switch, _| switch.connected(id, &ip)),
+        }
+        matches!(link, Socket::Link(_)).then_some(end.node)
     }
 
     pub(crate) fn connect_fails(&mut self, id: ConnId, failure: ConnectFailure) -> Option<usize> {
         let end = self.net.conns.get(&id)?.ends[0];
-        if end.open && self.nodes[end.node].stopped {
+        if end.open && self.is_stopped(end) {
             self.push(self.now + 50, Event::ConnectFails(id, failure));
             return None;
         }
@@ -81,17 +85,22 @@ impl World {
         }
         let link = end.link?;
         self.nodes[end.node].links.remove(&link);
-        self.with(end.node, |brain, now| brain.link_failed(link, failure, now));
-        Some(end.node)
+        match link {
+            Socket::Link(link) => self.with(end.node, |brain, now| brain.link_failed(link, failure, now)),
+            Socket::Trunk(id) => self.with_switch(end.node, |switch, now| switch.failed(id, failure, now)),
+        }
+        matches!(link, Socket::Link(_)).then_some(end.node)
     }
 
-    pub(crate) fn send(&mut self, i: usize, link: LinkId, bytes: Bytes) {
+    pub(crate) fn send(&mut self, i: usize, link: Socket, bytes: Bytes) {
         if let Some(&(conn, end)) = self.nodes[i].links.get(&link) {
+            self.net.sends += 1;
+            self.net.bytes += bytes.len() as u64;
             self.post(conn, 1 - end, Segment::Data(bytes));
         }
     }
 
-    pub(crate) fn close(&mut self, i: usize, link: LinkId) {
+    pub(crate) fn close(&mut self, i: usize, link: Socket) {
         let Some((conn, end)) = self.nodes[i].links.remove(&link) else { return };
         if let Some(open) = self.net.conns.get_mut(&conn) {
             open.ends[end].open = false;
@@ -127,7 +136,7 @@ impl World {
         if !self.nodes[node].host_up {
             return None;
         }
-        if self.nodes[node].stopped {
+        if self.is_stopped(receiver) {
             self.nodes[node].waiting.push(Waiting::Parcel(id, end, parcel));
             return None;
         }
@@ -135,17 +144,28 @@ impl World {
             return None;
         }
         let link = receiver.link?;
-        match parcel {
-            Segment::Data(bytes) => self.with(node, |brain, now| brain.handle_data(link, &bytes, now)),
-            Segment::Fin => {
+        match (parcel, link) {
+            (Segment::Data(bytes), Socket::Link(link)) => {
+                // No node has the port 0, so most packets need no comparison.
+                if !(bytes[10..12] == [0, 0] && bytes == frame::knock() && self.hand_over(id, node, link)) {
+                    self.with(node, |brain, now| brain.handle_data(link, &bytes, now));
+                }
+            }
+            (Segment::Data(bytes), Socket::Trunk(id)) => {
+                self.with_switch(node, |switch, now| switch.handle_data(id, &bytes, now))
+            }
+            (Segment::Fin, _) => {
                 self.nodes[node].links.remove(&link);
                 if let Some(conn) = self.net.conns.get_mut(&id) {
                     conn.ends[end].open = false;
                 }
                 self.net.forget_if_closed(id);
-                self.with(node, |brain, now| brain.link_closed(link, now));
+                match link {
+                    Socket::Link(link) => self.with(node, |brain, now| brain.link_closed(link, now)),
+                    Socket::Trunk(id) => self.with_switch(node, |switch, now| switch.closed(id, now)),
+                }
             }
         }
-        Some(node)
+        matches!(link, Socket::Link(_)).then_some(node)
     }
 }

@@ -60,12 +60,12 @@ pub fn lose(seed: u64, loss: Loss) -> Result<Recovery, String> {
     let mut world = World::linked(options, Random::from_number(seed))?;
     let lost_at = world.now + SETTLE_MS + world.random.below(1000);
     world.run(lost_at)?;
-    if writable_slots(&world) != base::SLOT_COUNT || world.outcome.promotions > 0 {
+    if world.writable_slots() != base::SLOT_COUNT || world.outcome.promotions > 0 {
         return Err("the cluster did not start within the node timeout".into());
     }
     (1..machines).step_by(3).for_each(|machine| world.crash_process(machine, silent));
     let (packets, mut others_down_ms) = (world.checks.packets, 0);
-    while writable_slots(&world) != base::SLOT_COUNT {
+    while world.writable_slots() != base::SLOT_COUNT {
         if world.now > lost_at + limit_ms {
             return Err(format!("only {} masters replaced after {limit_ms} ms", world.outcome.promotions));
         }
@@ -77,7 +77,9 @@ pub fn lose(seed: u64, loss: Loss) -> Result<Recovery, String> {
     Ok(Recovery { writable_in_ms: world.now - lost_at, others_down_ms, promotions, packets })
 }
 
-fn writable_slots(world: &World) -> usize {
-    let nodes = world.nodes.iter().filter_map(|node| node.cluster.as_ref());
-    nodes.filter(|node| node.is_ok()).map(|node| node.myself().slots.len()).sum()
+impl World {
+    pub(crate) fn writable_slots(&self) -> usize {
+        let nodes = self.nodes.iter().filter_map(|node| node.cluster.as_ref());
+        nodes.filter(|node| node.is_ok()).map(|node| node.myself().slots.len()).sum()
+    }
 }

@@ -50,6 +50,7 @@ pub fn storm(seed: u64, count: usize, cores: usize, node_timeout: u64) -> Result
         fast: true,
         machines: None,
         standard_every: None,
+        trunks: true,
         fault_ms: 0,
         heal_ms: DEADLINE_MS,
         disk_ms: 0,
@@ -76,14 +77,14 @@ pub fn storm(seed: u64, count: usize, cores: usize, node_timeout: u64) -> Result
     }
     report.met_in_ms = world.now;
     world.run(world.now + 5000)?;
-    let (packets, bytes, from) = (world.checks.packets, world.checks.bytes, world.now);
+    let (packets, bytes, from) = (world.checks.packets, world.net.bytes, world.now);
     world.run(world.now + 20_000)?;
     let seconds = (world.now - from) as f64 / 1000.0 * count as f64;
     report.packets_per_node_s = (world.checks.packets - packets) as f64 / seconds;
-    report.bytes_per_node_s = (world.checks.bytes - bytes) as f64 / seconds;
+    report.bytes_per_node_s = (world.net.bytes - bytes) as f64 / seconds;
     (report.standard_packets_per_node_s, report.standard_bytes_per_node_s) =
         standard_cost(count, node_timeout);
-    let dead = count / 10;
+    let dead = (count / 10).next_multiple_of(cores);
     for i in 0..dead {
         world.crash_for_good(i);
     }

@@ -7,11 +7,21 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use cluster::trunk::TrunkId;
 use cluster::{LinkId, Random};
 use foldhash::HashMap;
 
 /// The number of a connection.
 pub type ConnId = u64;
+
+/// Whose end of a connection it is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Socket {
+    /// That of a node.
+    Link(LinkId),
+    /// That of a switch. It is listed with the first core of its process.
+    Trunk(TrunkId),
+}
 
 /// One end of a connection.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +31,7 @@ pub struct End {
     /// The generation of that node's process.
     pub life: u32,
     /// The node's own ID for the link, once it has one.
-    pub link: Option<LinkId>,
+    pub link: Option<Socket>,
     /// Whether this end is open.
     pub open: bool,
 }
@@ -70,6 +80,10 @@ pub struct Network {
     blocked: Vec<Vec<bool>>,
     /// The current quality.
     pub weather: Conditions,
+    /// How many times data was sent.
+    pub sends: u64,
+    /// How many bytes that were.
+    pub bytes: u64,
 }
 
 impl Network {
@@ -81,6 +95,8 @@ impl Network {
             next: 0,
             blocked: vec![vec![false; hosts]; hosts],
             weather: NORMAL,
+            sends: 0,
+            bytes: 0,
         }
     }
 
@@ -110,6 +126,11 @@ impl Network {
     pub fn open(&mut self, from: End, to: End) -> ConnId {
         self.next += 1;
         self.conns.insert(self.next, Box::new(Conn { ends: [from, to], last_arrival: [0; 2] }));
+        self.next
+    }
+
+    /// How many connections were attempted.
+    pub fn attempts(&self) -> u64 {
         self.next
     }
 

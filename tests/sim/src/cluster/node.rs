@@ -1,13 +1,15 @@
 //! A virtual node: a core with its clock, its file and a simulated replication.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 use base::NodeId;
-use cluster::{Cluster, Config, LinkId, Random, Replication, SiblingMessage};
+use cluster::trunk::Notice;
+use cluster::{Cluster, Config, Random, Replication, SiblingMessage};
 use foldhash::HashMap;
 
 use crate::disk::Disk;
-use crate::network::{ConnId, Segment};
+use crate::network::{ConnId, Segment, Socket};
 
 /// The start of virtual time, unix ms.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
@@ -44,16 +46,18 @@ pub struct SimNode {
     pub disk: Disk,
     /// How far its clock is ahead, ms.
     pub skew: i64,
-    /// Whether it is stopped by SIGSTOP.
+    /// Whether it is stuck, or its process is stopped by SIGSTOP.
     pub stopped: bool,
     /// Whether its host is up. If the host is up but the process is down, connections are refused.
     pub host_up: bool,
     /// The time of its next tick, in virtual ms.
     pub tick_at: u64,
     /// The connection and end of each of its links.
-    pub links: HashMap<LinkId, (ConnId, usize)>,
+    pub links: HashMap<Socket, (ConnId, usize)>,
     /// Events that wait in its kernel while it is stopped.
     pub waiting: Vec<Waiting>,
+    /// What its switch has for it.
+    pub notices: Vec<Rc<Notice>>,
     /// Its replication offset.
     pub offset: i64,
     /// The master that it replicates, and the time at which its full synchronization completes.
@@ -86,6 +90,7 @@ impl SimNode {
             tick_at: u64::MAX,
             links: HashMap::default(),
             waiting: Vec::new(),
+            notices: Vec::new(),
             offset: 0,
             following: None,
             in_step: false,
@@ -111,6 +116,7 @@ impl SimNode {
         let clock = self.clock(now);
         let brain = Cluster::load(&self.conf, self.config.clone(), Random::new(seed), clock)?;
         self.life += 1;
+        self.notices.clear();
         self.stopped = false;
         self.host_up = true;
         self.tick_at = u64::MAX;

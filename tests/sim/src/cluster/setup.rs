@@ -25,6 +25,8 @@ pub struct Options {
     pub machines: Option<usize>,
     /// Every n-th process elects and votes by the specification alone, as Redis does.
     pub standard_every: Option<usize>,
+    /// Whether the other processes use trunks. If not, they stand for an older version.
+    pub trunks: bool,
     /// `cluster-node-timeout`, ms.
     pub node_timeout: u64,
     /// `cluster-fast-failure-detection`.
@@ -53,6 +55,7 @@ impl Options {
             node_timeout: [1000, 2000, 5000][random.below(3) as usize],
             fast: !random.one_in(4),
             machines: None,
+            trunks: true,
             standard_every: random.one_in(4).then_some(2),
             fault_ms: 40_000,
             heal_ms: 120_000,
@@ -130,6 +133,9 @@ impl World {
         };
         let id = self.random.node_id();
         let skew = self.random.below(4001) as i64 - 2000;
+        // A switch and its cores have one clock.
+        let sibling = self.nodes.iter().find(|node| node.process == process && self.options.trunks);
+        let skew = sibling.map_or(skew, |sibling| sibling.skew);
         self.by_address.insert((ip, 17000 + core), i);
         self.by_id.insert(id, i);
         self.nodes.push(SimNode::new(id, config, process, skew));
@@ -187,22 +193,31 @@ impl World {
         let process = self.nodes[i].process;
         let siblings: Vec<NodeId> =
             self.nodes.iter().filter(|n| n.process == process).map(|n| n.id).collect();
+        self.attach_to_switch(i, &siblings);
         self.with(i, |brain, now| brain.set_siblings(siblings, now));
     }
 
-    /// Creates nodes that do not know each other and have no slots.
+    /// Creates nodes that do not know each other and have one slot each.
     pub fn strangers(options: Options, random: Random, count: usize) -> World {
+        World::apart(options, random, count, |i| format!("{} connected {}", i + 1, i % base::SLOT_COUNT))
+    }
+
+    /// The same without slots and epochs.
+    pub(crate) fn newcomers(options: Options, random: Random, count: usize) -> World {
+        World::apart(options, random, count, |_| "0 connected".into())
+    }
+
+    fn apart(options: Options, random: Random, count: usize, end_of_line: fn(usize) -> String) -> World {
         let mut world = World::empty(options, random, count);
         for i in 0..count {
             world.add_node(i);
             let node = &world.nodes[i];
             let (ip, port) = (node.config.announce_ip.as_deref().unwrap_or(""), node.config.port);
-            let slot = i % base::SLOT_COUNT;
             let line = format!(
-                "{0} {ip}:{port}@{1},,tls-port=0,shard-id={0} myself,master - 0 0 {2} connected {slot}\n",
+                "{0} {ip}:{port}@{1},,tls-port=0,shard-id={0} myself,master - 0 0 {2}\n",
                 node.id,
                 port + 10000,
-                i + 1
+                end_of_line(i)
             );
             world.nodes[i].conf = line;
         }

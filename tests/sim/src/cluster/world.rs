@@ -10,9 +10,10 @@ use crate::checks::Checks;
 use crate::disk::PendingMessage;
 use crate::faults::Fault;
 use crate::moves::{Move, Moves};
-use crate::network::{ConnId, Network, Segment};
+use crate::network::{ConnId, Network, Segment, Socket};
 use crate::node::{SimNode, Waiting};
 use crate::setup::Options;
+use crate::switches::SimSwitch;
 
 /// The result of a run.
 #[derive(Debug, Clone, Default)]
@@ -27,6 +28,10 @@ pub struct Outcome {
     pub moves: u64,
     /// By the exception that covers them: the number of slots that were in a migration, and of those that lack keys.
     pub moved_slots: BTreeMap<&'static str, (u64, u64)>,
+    /// Number of writes of `nodes.conf`.
+    pub writes: u64,
+    /// Number of nodes in these.
+    pub written_lines: u64,
     /// Number of injected faults.
     pub faults: u64,
     /// Time until convergence after the last fault, ms.
@@ -38,13 +43,28 @@ pub struct Outcome {
 #[derive(Debug)]
 pub(crate) enum Event {
     Tick(usize),
+    /// The switch of the process of this node runs.
+    Switch(usize),
+    Notices(usize),
     ConnectArrives(ConnId),
     Connected(ConnId),
     ConnectFails(ConnId, ConnectFailure),
     Arrives(ConnId, usize, Segment),
-    Sibling { to: usize, life: u32, from: NodeId, message: SiblingMessage },
-    Paused { node: usize, life: u32 },
-    Saved { node: usize, life: u32, number: u64 },
+    Sibling {
+        to: usize,
+        life: u32,
+        from: NodeId,
+        message: SiblingMessage,
+    },
+    Paused {
+        node: usize,
+        life: u32,
+    },
+    Saved {
+        node: usize,
+        life: u32,
+        number: u64,
+    },
     Fault(Fault),
     Move(Move),
 }
@@ -61,6 +81,8 @@ pub struct World {
     pub(crate) disk: Random,
     /// All nodes.
     pub nodes: Vec<SimNode>,
+    /// The switches of the running processes that have one.
+    pub(crate) switches: BTreeMap<usize, SimSwitch>,
     /// The network.
     pub net: Network,
     /// The state of the invariant checks.
@@ -122,6 +144,7 @@ impl World {
             random,
             disk,
             nodes: Vec::new(),
+            switches: BTreeMap::new(),
             net: Network::new(hosts),
             checks: Checks::default(),
             moves: Moves::new(Random::from_number(0), 0),
@@ -193,6 +216,11 @@ impl World {
     fn work(&mut self, event: Event) -> Option<usize> {
         match event {
             Event::Tick(i) => self.tick(i),
+            Event::Switch(i) => {
+                self.run_switch(i);
+                None
+            }
+            Event::Notices(i) => self.take_notices(i),
             Event::ConnectArrives(conn) => self.connect_arrives(conn),
             Event::Connected(conn) => self.connected(conn),
             Event::ConnectFails(conn, failure) => self.connect_fails(conn, failure),
@@ -238,6 +266,7 @@ impl World {
             return None;
         }
         self.replicate(i);
+        self.take_notices(i);
         self.with(i, |brain, now| brain.tick(now));
         if !self.nodes[i].config.standard_elections {
             let mode = BalanceMode::Restore(self.options.node_timeout);
@@ -280,13 +309,13 @@ impl World {
         call(brain, clock);
         let mut saved = false;
         while let Some(effect) = self.nodes[i].cluster.as_mut().and_then(Cluster::poll_effect) {
-            if self.faults_on && self.random.one_in(200_000) {
+            if self.faults_on && self.random.one_in(200_000) && !self.is_starting(i) {
                 // A crash between two effects: the remaining ones are lost. If the claim was already saved, others will
                 // learn of it.
                 if saved {
                     self.note_claims(i);
                 }
-                match self.options.moves {
+                match self.options.moves || self.options.trunks {
                     true => self.crash_process(self.nodes[i].process, false),
                     false => self.crash(i, false),
                 }
@@ -305,9 +334,13 @@ impl World {
 
     fn perform(&mut self, i: usize, effect: Effect) {
         match effect {
-            Effect::Connect { link, ip, port } => self.connect(i, link, &ip, port),
+            Effect::Connect { link, ip, port } => self.connect(i, Socket::Link(link), &ip, port),
             Effect::Send { link, bytes } => self.send_when_saved(i, PendingMessage::Packet(link, bytes)),
-            Effect::Close { link } => self.close(i, link),
+            Effect::Close { link } => self.close(i, Socket::Link(link)),
+            Effect::Switch(order) if order.awaits_save() => {
+                self.send_when_saved(i, PendingMessage::Order(order))
+            }
+            Effect::Switch(order) => self.order(i, order),
             Effect::Sibling { to, message } => self.send_when_saved(i, PendingMessage::Message(to, message)),
             Effect::SaveConfig { .. } if self.options.fault_ms == 0 && self.options.disk_ms == 0 => {}
             Effect::SaveConfig { save } => self.save(i, save),

@@ -164,7 +164,10 @@ pub fn admit(core: &mut Core, kind: ListenerKind, needs_tls: bool, socket: Owned
     let config = core.env.config();
     let (peer, local, is_remote) = addresses(&socket, kind);
     if core.clients.count() - core.clients.links() >= config.limits.maxclients as usize
-        || !descriptors::has_room(core.env.process().core_count(), core.cluster.nodes().count())
+        || !descriptors::has_room(
+            core.env.process().core_count(),
+            core.cluster.sockets_needed(core.env.process().core_count()),
+        )
     {
         core.telemetry.count_rejected_connection();
         return reject(&socket, TOO_MANY);
