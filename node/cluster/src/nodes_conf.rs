@@ -70,6 +70,7 @@ struct Parsed {
     myself: Option<NodeId>,
     epochs: (u64, u64),
     plan: u64,
+    whole_in_boot: u64,
     removed_seeds: Vec<String>,
     stands_in: u64,
     in_doubt: SlotSet,
@@ -120,6 +121,9 @@ impl Cluster {
         text.extend(self.seeds.removed.iter().map(|address| format!(" removedSeed {address}")));
         if self.stands_in(self.myself()) {
             text.push_str(" standsIn 1");
+        }
+        if self.group.whole_in_boot != 0 {
+            let _ = write!(text, " wholeInBoot {}", self.group.whole_in_boot);
         }
         let in_doubt: SlotSet = self
             .slots
@@ -240,6 +244,7 @@ impl Parsed {
             let target = match pair[0].to_ascii_lowercase().as_str() {
                 "currentepoch" => &mut self.epochs.0,
                 "lastvoteepoch" => &mut self.epochs.1,
+                "wholeinboot" => &mut self.whole_in_boot,
                 "formationplan" => &mut self.plan,
                 "removedseed" => {
                     self.removed_seeds.push(pair[1].to_owned());
@@ -384,6 +389,7 @@ impl Parsed {
             cluster.slots.offers.extend(slots.iter().map(|slot| (slot, Offer::stored(from, now))));
         }
         cluster.formation.digest = self.plan;
+        cluster.group.whole_in_boot = self.whole_in_boot;
         cluster.seeds.removed.extend(self.removed_seeds.iter().cloned());
         cluster.role_balance.stands_in = self.stands_in != 0;
         cluster.in_sync = self.in_sync;

@@ -153,7 +153,16 @@ impl Cluster {
     fn ask_holder(&mut self, holders: &[NodeIndex], restart: &mut Restart, now: u64) {
         let answers =
             |holder: &NodeIndex| now <= self.nodes[*holder].data_received + self.config.node_timeout;
-        let best = holders.iter().copied().filter(answers).max_by_key(|holder| self.nodes[*holder].offset);
+        // Of those that have restarted too, the best is known only when all have loaded their files.
+        let is_loaded =
+            |holder: &NodeIndex| answers(holder) && self.contribution_of(&self.nodes[*holder]).is_some();
+        let knows_best = !self.config.is_group || holders.iter().all(is_loaded);
+        let answers = |holder: &NodeIndex| answers(holder) && (knows_best || self.nodes[*holder].is_intact());
+        let best = holders
+            .iter()
+            .copied()
+            .filter(answers)
+            .max_by_key(|holder| (self.nodes[*holder].is_intact(), self.nodes[*holder].offset));
         if let Some(best) = best {
             self.ask_to_take_over(best, restart, now);
         }
@@ -200,7 +209,9 @@ impl Cluster {
         let is_only_copy =
             self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
         let has_data = seen != 0 && self.replication.offset > 0 || is_only_copy;
-        if has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy) && !self.is_excluded(self.me, master) {
+        let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
+            || self.has_better_log(&self.nodes[master]);
+        if is_better && !self.is_excluded(self.me, master) {
             // No copy is certain to be whole any more, and this is the better one.
             self.in_sync.is_whole = Some(true);
         }

@@ -37,6 +37,7 @@ pub enum Contribution {
 struct Card {
     contribution: Option<Contribution>,
     is_formed: bool,
+    is_intact: bool,
     /// The ID of its group, or until there is one the digest of its view.
     number: u32,
 }
@@ -44,7 +45,9 @@ struct Card {
 impl Card {
     fn encode(self) -> u64 {
         let ([a, b, c], [d, e, f, g]) = (MARK, self.number.to_be_bytes());
-        let state = self.contribution.map_or(7, |it| it as u8) << 1 | u8::from(self.is_formed);
+        let state = self.contribution.map_or(7, |it| it as u8) << 1
+            | u8::from(self.is_formed)
+            | u8::from(self.is_intact) << 4;
         u64::from_be_bytes([a, b, c, state, d, e, f, g])
     }
 
@@ -52,8 +55,13 @@ impl Card {
     fn decode(plan: u64) -> Option<Card> {
         use Contribution::{Data, Nothing, Source, Vote};
         let [a, b, c, state, ..] = plan.to_be_bytes();
-        let contribution = [Vote, Nothing, Source, Data].get(usize::from(state >> 1)).copied();
-        ([a, b, c] == MARK).then_some(Card { contribution, is_formed: state & 1 == 1, number: plan as u32 })
+        let contribution = [Vote, Nothing, Source, Data].get(usize::from(state >> 1 & 7)).copied();
+        ([a, b, c] == MARK).then_some(Card {
+            contribution,
+            is_formed: state & 1 == 1,
+            is_intact: state & 16 != 0,
+            number: plan as u32,
+        })
     }
 
     /// Why the two cannot be in one group.
@@ -71,6 +79,13 @@ impl Card {
     }
 }
 
+impl Node {
+    /// See [`Cluster::is_intact`].
+    pub(crate) fn is_intact(&self) -> bool {
+        Card::decode(self.plan).is_some_and(|card| card.is_intact)
+    }
+}
+
 impl Cluster {
     /// Whether this process has founded or joined a group.
     pub fn is_formed(&self) -> bool {
@@ -79,7 +94,12 @@ impl Cluster {
 
     fn own_card(&self) -> Card {
         let number = if self.is_formed() { self.formation.digest as u32 } else { self.group.view };
-        Card { contribution: self.group.contribution, is_formed: self.is_formed(), number }
+        Card {
+            contribution: self.group.contribution,
+            is_formed: self.is_formed(),
+            is_intact: self.is_intact(),
+            number,
+        }
     }
 
     /// The value of [`Header::plan`].

@@ -30,6 +30,9 @@ pub(crate) struct Group {
     /// Why a process was last refused, and when.
     problem: Option<(String, u64)>,
     next_warning: u64,
+    /// The present boot of the host, and the last one in which this member had every write that it had acknowledged; 0 if unknown.
+    boot: u64,
+    pub(crate) whole_in_boot: u64,
 }
 
 /// The shard of all members. With that, a new one follows the master as soon as it hears its claims.
@@ -49,6 +52,10 @@ impl Cluster {
                 std::mem::replace(&mut self.nodes[index].has_seat, has_seat) != has_seat;
             self.nodes[index].shard_id = shard();
         }
+        if self.in_sync.is_whole == Some(true) && self.group.whole_in_boot != self.group.boot {
+            self.group.whole_in_boot = self.group.boot;
+            self.save_later(true);
+        }
         // By this flag, a member leaves the in-sync set before a reply has to wait for it.
         let stands = self.leaving.is_none() && self.config.replica_no_failover != NoFailover::Yes;
         self.todo.announce |= self.myself().flags.has(Flags::NOFAILOVER) == stands;
@@ -60,6 +67,26 @@ impl Cluster {
         self.election.has_ballots()
             && (self.replication.offset, Reverse(self.my_id()))
                 > (request.offset as i64, Reverse(request.sender))
+    }
+
+    /// Tells which boot of its host this process runs in.
+    pub fn set_boot(&mut self, boot: u64) {
+        self.group.boot = boot;
+    }
+
+    /// Whether this member has what it has acknowledged: in memory, or from an AOF that has had no power failure.
+    fn is_intact(&self) -> bool {
+        self.in_sync.is_whole == Some(true)
+            || self.in_sync.has_loaded_aof
+                && self.group.boot != 0
+                && self.group.whole_in_boot == self.group.boot
+    }
+
+    /// After both have restarted: whether this replica's AOF may have writes that a power failure has taken from `master`.
+    pub(crate) fn has_better_log(&self, master: &Node) -> bool {
+        // Data whose offset is unknown have the offset 1.
+        let is_longer = (2..self.replication.offset).contains(&master.offset) && self.in_sync.has_loaded_aof;
+        self.config.is_group && !master.is_intact() && (self.is_intact() || is_longer)
     }
 
     /// The master of this replica.

@@ -24,7 +24,8 @@ pub(super) fn member(core: &mut Core) -> &mut Member {
 }
 
 /// Makes this core run `cluster` for the process.
-pub fn begin(core: &mut Core, cluster: Cluster) {
+pub fn begin(core: &mut Core, mut cluster: Cluster) {
+    cluster.set_boot(recovery::boot_id());
     core.group.member = Some(Box::new(Member::new(cluster, core.env.bus_now())));
     apply_config(core);
     // Each wake-up is followed by an iteration of the event loop.

@@ -70,9 +70,8 @@ pub fn note_end(world: &'static World, machine: usize, how: Ending) {
     if !setup.appendonly || matches!(how, Ending::PowerCut | Ending::LostDisk) {
         damaged.borrow_mut().insert(machine);
     }
-    if in_sync(world).iter().all(|member| restarted.borrow().contains(member)) && !damaged.borrow().is_empty()
-    {
-        kernel::note("no in-sync copy is certain to be whole");
+    if in_sync(world).iter().all(|member| damaged.borrow().contains(member)) {
+        kernel::note("every in-sync copy is lost");
         loss.set(Some(world.stamp().tick));
     }
     kernel::spawn(watch_recovery(world, machine));
@@ -229,12 +228,17 @@ pub async fn check(world: &'static World) {
                     .any(|line| line.contains("myself") && line.contains("0-16383"))
             })
         };
-        if world.group.loss.get().is_some()
+        if in_sync(world).iter().all(|member| world.group.restarted.borrow().contains(member))
             && kernel::now() > began + 5 * world.setup.node_timeout
             && has_no_master()
         {
-            let is_replica = |machine: &usize| state_file(world, *machine).contains("myself,slave");
-            for machine in (0..world.setup.machines).filter(is_replica).take(1) {
+            let is_replica = |machine: &usize| {
+                state_file(world, *machine).contains("myself,slave") && !world.setup.is_witness(*machine)
+            };
+            let rank = |machine: &usize| {
+                (world.group.damaged.borrow().contains(machine), !in_sync(world).contains(machine))
+            };
+            if let Some(machine) = (0..world.setup.machines).filter(is_replica).min_by_key(rank) {
                 world.order(Node::core(machine, 0), "GROUP FAILOVER FORCE").await;
             }
         }
