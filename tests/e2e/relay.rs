@@ -75,7 +75,8 @@ fn a_connection_moves_between_the_master_and_its_own_process_within_a_pipeline()
     expect(&mut client, "READONLY", "+OK");
     assert!(client.call(&["ECHO", &value]).text() == value);
     expect(&mut client, "READWRITE;WATCH a;RELAY OFF", "-ERR This command is for another member");
-    expect(&mut client, "UNWATCH", "+OK");
+    expect(&mut client, "UNWATCH;RELAY ON", "+OK");
+    expect(&mut client, "PING", "+PONG");
     expect(&mut master.itself(), "CLIENT KILL USER app", ":1");
     assert_eq!(client.read(), None);
 

@@ -203,7 +203,8 @@ impl EventLoop {
         core.serve_blocked();
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
-            if batch.len() > 1 {
+            // The keys of relayed requests are not read here.
+            if batch.len() > 1 && core.clients.links() == 0 {
                 prefetch::prefetch_received(
                     &core.cluster,
                     &core.data,

@@ -50,7 +50,12 @@ pub fn watch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// UNWATCH
 pub fn unwatch(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    forget_watches(core, call.client);
+    // An empty transaction would keep the connection from moving.
+    if call.may_block {
+        drop_transaction(core, call.client)
+    } else {
+        forget_watches(core, call.client)
+    }
     call.client.reply_mut().ok();
     Ok(())
 }
