@@ -56,7 +56,7 @@ impl Cluster {
         }
         self.log_routine(format!("IP address for this node updated to {ip}"));
         self.take_own_ip(&ip);
-        if is_meet {
+        if is_meet || self.is_first_running_core() {
             self.outbox.introduce_soon(); // Gossip without an address was of no use.
         }
     }
