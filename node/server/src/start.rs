@@ -240,7 +240,13 @@ fn start_cores(
 ) -> Result<Vec<executor::Running>, String> {
     store::hash::set_hash_seed(random_u64());
     let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
-    trunks::start(process, &setups[0].shared, &ids)?;
+    let (shared, mail) = (setups[0].shared.clone(), setups[0].shared.bus_mail.clone());
+    trunks::start(
+        process.clone(),
+        mail,
+        ids.clone(),
+        Box::new(move |channel| shared.subscribers(channel).collect()),
+    )?;
     let (report, reports) = channel();
     let (mut running, mut signals) = (Vec::new(), Vec::new());
     for (i, setup) in setups.into_iter().enumerate() {

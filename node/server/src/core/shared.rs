@@ -24,7 +24,7 @@ pub struct Shared {
     /// The turns of the cores at the coordinator lock.
     pub turns: Turns,
     /// What the cores and the bus thread have for each other.
-    pub bus_mail: Mail,
+    pub bus_mail: Arc<Mail>,
     /// The subscriptions of each core.
     pub directories: Vec<Arc<Directory>>,
     /// Some core has had a function library or a search index.
@@ -50,7 +50,7 @@ impl Shared {
         Shared {
             journals: Journals::new(cores),
             turns: Turns::new(cores),
-            bus_mail: Mail::new(cores),
+            bus_mail: Arc::new(Mail::new(cores)),
             directories: (0..cores).map(|_| Arc::default()).collect(),
             has_definitions: AtomicBool::new(false),
             memory: SharedMemory::new(cores),

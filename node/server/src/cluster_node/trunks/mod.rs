@@ -69,7 +69,7 @@ async fn receive(core: Rc<RefCell<Core>>) {
 
 /// Passes the notices that have come to the cluster state machine. Their effects are applied in the next iteration.
 pub fn take_notices(core: &mut Core) {
-    core.shared.clone().bus_mail.inbox(core.env.index()).notices.take(|notices| {
+    core.shared.bus_mail.clone().inbox(core.env.index()).notices.take(|notices| {
         core.update_cluster_facts();
         core.cluster.handle_notices(notices.iter().map(Arc::as_ref), core.env.bus_now());
         core.scheduler.wake_cron_before(core.cluster.next_deadline());

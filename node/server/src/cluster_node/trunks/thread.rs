@@ -21,9 +21,8 @@ use runtime::log::{notice, warning};
 use runtime::ring::{Api, ClientRing, Wait};
 use tls::channel::Channel;
 
-use super::mail::{Delivery, Request};
+use super::mail::{Delivery, Mail, Request};
 use crate::cluster_node::bus::Dialing;
-use crate::core::Shared;
 use crate::process::Process;
 
 const READ_BYTES: usize = 32 * 1024;
@@ -35,12 +34,19 @@ const PATIENCE_MS: u64 = 500;
 /// A core that has this many bytes in a queue gets no more.
 const FULL_BYTES: usize = 64 << 20;
 
+/// Tells on which cores a channel may have subscribers.
+type Subscribers = Box<dyn Fn(&[u8]) -> Vec<u16> + Send>;
+
 /// Starts the thread for the cores with these IDs.
 ///
 /// # Errors
 /// A message that says what is wrong.
-pub fn start(process: &Arc<Process>, shared: &Arc<Shared>, ids: &[NodeId]) -> Result<(), String> {
-    let (process, shared, ids) = (process.clone(), shared.clone(), ids.to_vec());
+pub fn start(
+    process: Arc<Process>,
+    mail: Arc<Mail>,
+    ids: Vec<NodeId>,
+    subscribers: Subscribers,
+) -> Result<(), String> {
     let (report, reports) = mpsc::channel();
     let main = move || {
         let ring = executor::event_fd()
@@ -49,7 +55,7 @@ pub fn start(process: &Arc<Process>, shared: &Arc<Shared>, ids: &[NodeId]) -> Re
         match ring {
             Ok(ring) => {
                 let _ = report.send(Ok(()));
-                executor::spawn_local(serve(process, shared, ids));
+                executor::spawn_local(serve(process, mail, ids, subscribers));
                 run_tasks(ring);
             }
             Err(e) => drop(report.send(Err(e))),
@@ -108,7 +114,8 @@ struct Bells {
 /// What the tasks share.
 struct Desk {
     process: Arc<Process>,
-    shared: Arc<Shared>,
+    mail: Arc<Mail>,
+    subscribers: Subscribers,
     switch: RefCell<Switch>,
     /// The switch has been called, and may have actions.
     called: Bell,
@@ -128,8 +135,7 @@ struct Driver {
     flooded: BTreeSet<u16>,
 }
 
-async fn serve(process: Arc<Process>, shared: Arc<Shared>, ids: Vec<NodeId>) {
-    let mail = &shared.clone().bus_mail;
+async fn serve(process: Arc<Process>, mail: Arc<Mail>, ids: Vec<NodeId>, subscribers: Subscribers) {
     mail.requests.filled().await;
     let mut first = mail.requests.pop().into_iter();
     let Some(Request::Configure(config_version, setup)) = first.next() else {
@@ -138,7 +144,7 @@ async fn serve(process: Arc<Process>, shared: Arc<Shared>, ids: Vec<NodeId>) {
     let (settings, dialing) = *setup;
     let switch = RefCell::new(Switch::new(process.bus_id(), ids, settings));
     let (called, behind, connections, addressed, flooded) = Default::default();
-    let desk = Rc::new(Desk { process, shared, switch, called, behind });
+    let desk = Rc::new(Desk { process, mail: mail.clone(), subscribers, switch, called, behind });
     let mut driver = Driver { desk: desk.clone(), config_version, dialing, connections, addressed, flooded };
     first.for_each(|request| driver.handle(request));
     loop {
@@ -214,15 +220,13 @@ impl Driver {
         }
         switch.senders().iter().for_each(|id| self.connections[id].output.ring());
         // One task of a core waits for both of its queues.
-        std::mem::take(&mut self.addressed)
-            .into_iter()
-            .for_each(|core| desk.shared.bus_mail.inbox(core).notices.wake());
+        std::mem::take(&mut self.addressed).into_iter().for_each(|core| desk.mail.inbox(core).notices.wake());
     }
 
     fn tell(&mut self, cores: &[u16], notice: &Arc<Notice>) {
         let size = notice.dispensable_size();
         for core in cores {
-            let queue = &self.desk.shared.bus_mail.inbox(*core).notices;
+            let queue = &self.desk.mail.inbox(*core).notices;
             if size.is_none() || queue.bytes() < FULL_BYTES {
                 queue.push(notice.clone(), size.unwrap_or(0));
                 self.addressed.extend(notice.is_urgent().then_some(core));
@@ -231,10 +235,10 @@ impl Driver {
     }
 
     fn deliver(&mut self, delivery: &Arc<Delivery>) {
-        let (shared, message) = (&self.desk.shared, &delivery.1);
+        let (mail, message) = (&self.desk.mail, &delivery.1);
         let is_meant = |core: &u16| message.shard_core().is_none_or(|only| only == *core);
-        for core in shared.subscribers(message.parts().0).filter(is_meant) {
-            let queue = &shared.bus_mail.inbox(core).messages;
+        for core in (self.desk.subscribers)(message.parts().0).into_iter().filter(is_meant) {
+            let queue = &mail.inbox(core).messages;
             if queue.bytes() >= FULL_BYTES {
                 if self.flooded.insert(core) {
                     warning!(
@@ -287,7 +291,7 @@ impl Desk {
     fn awaits_core(&self) -> bool {
         let mut behind = self.behind.borrow_mut();
         behind.retain(|core, (bytes, since)| {
-            let left = self.shared.bus_mail.inbox(*core).messages.bytes();
+            let left = self.mail.inbox(*core).messages.bytes();
             if left < *bytes {
                 (*bytes, *since) = (left, self.now());
             }
