@@ -86,7 +86,7 @@ pub(super) const ROWS: &[Command] = &[
         flags: NOSCRIPT | LOADING | STALE | FAST | NO_AUTH | NO_MULTI | ALLOW_BUSY,
         acl: CONNECTION,
         group: Group::Connection,
-        since: "0.3.0",
+        since: "8.6.0",
         summary: "Sets whether a member of a group relays the connection to its master.",
         cross_core: CrossCore::Local,
         run: Run::Server(ServerCommand::Relay),
