@@ -134,3 +134,13 @@ fn all_nodes_are_reached_by_tls_with_a_certificate() {
     let stranger = crate::tls::TestAuthority::new();
     fails_with(port, &["--tls", "--cacert", &stranger.path("ca.crt"), "status"], "certificate");
 }
+
+#[test]
+fn an_application_works_through_a_sequence_in_each_layout() {
+    let (script, programs) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/ctl/sequences/run"), binary("ringmaster-ctl"));
+    let (programs, port) = (text(programs.parent().expect("a folder")), free_ports(80).to_string());
+    let output =
+        kit::run(script, &[programs, "--port", &port, "--seed", "4", "--count", "4", "--steps", "2"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
+}
