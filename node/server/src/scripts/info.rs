@@ -14,6 +14,7 @@ impl Scripting {
         fields.max("number_of_cached_scripts", usage.scripts);
         fields.max("number_of_functions", usage.functions);
         fields.max("number_of_libraries", usage.libraries);
+        fields.max("ringmaster_stored_libraries", self.library_codes().count());
         fields.sum("used_memory_vm_functions", usage.function_bytes);
         fields.sum("used_memory_vm_total", usage.eval_bytes + usage.function_bytes);
         fields

@@ -218,7 +218,12 @@ async fn read_all_records(world: &'static World) -> Result<(), Unmet> {
 
 /// A hash of the keys behind a port, with the number of its function libraries.
 pub async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> {
-    let libraries = answer(world, node, "FUNCTION LIST").await?.items().len();
+    let running = answer(world, node, "FUNCTION LIST").await?.items().len();
+    // A replica stores those of its master, but may run those of its siblings.
+    let libraries = match node.is_ingress() {
+        true => running.to_string(),
+        false => answer(world, node, "INFO memory").await?.number("ringmaster_stored_libraries").to_string(),
+    };
     let digest = answer(world, node, "DEBUG DIGEST").await?;
     // The spare machine reaches no replica, so with synchronous replication it refuses DBSIZE.
     let keys = if world.setup.is_synchronous { Value::Null } else { answer(world, node, "DBSIZE").await? };
