@@ -49,7 +49,9 @@ class Machine:
         (folder / "users.acl").write_text(f"user default on >{PASSWORD} ~* &* +@all\n")
         (folder / "redis.conf").write_text("\n".join([
             f"port {port}", f"ingress-port {self.ingress}", f'dir "{folder}"', "bind 127.0.0.1", "appendonly yes",
-            f"requirepass {PASSWORD}", f"masterauth {PASSWORD}", "cluster-secret bus", "repl-diskless-sync-delay 0", *lines, ""]))
+            f"requirepass {PASSWORD}", f"masterauth {PASSWORD}", "cluster-secret bus", "repl-diskless-sync-delay 0",
+            # On a busy host, the replicas would never be in sync.
+            "synchronous-replication-timeout 7000", *lines, ""]))
 
     def start(self):
         with open(self.folder / "log", "a") as log:
