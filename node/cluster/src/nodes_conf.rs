@@ -71,6 +71,7 @@ struct Parsed {
     epochs: (u64, u64),
     plan: u64,
     whole_in_boot: u64,
+    restarts: u64,
     removed_seeds: Vec<String>,
     stands_in: u64,
     in_doubt: SlotSet,
@@ -122,8 +123,9 @@ impl Cluster {
         if self.stands_in(self.myself()) {
             text.push_str(" standsIn 1");
         }
-        if self.group.whole_in_boot != 0 {
-            let _ = write!(text, " wholeInBoot {}", self.group.whole_in_boot);
+        if self.config.is_group {
+            let _ =
+                write!(text, " wholeInBoot {} restarts {}", self.group.whole_in_boot, self.group.restarts);
         }
         let in_doubt: SlotSet = self
             .slots
@@ -244,6 +246,7 @@ impl Parsed {
             let target = match pair[0].to_ascii_lowercase().as_str() {
                 "currentepoch" => &mut self.epochs.0,
                 "lastvoteepoch" => &mut self.epochs.1,
+                "restarts" => &mut self.restarts,
                 "wholeinboot" => &mut self.whole_in_boot,
                 "formationplan" => &mut self.plan,
                 "removedseed" => {
@@ -390,6 +393,7 @@ impl Parsed {
         }
         cluster.formation.digest = self.plan;
         cluster.group.whole_in_boot = self.whole_in_boot;
+        cluster.group.restarts = self.restarts.wrapping_add(1);
         cluster.seeds.removed.extend(self.removed_seeds.iter().cloned());
         cluster.role_balance.stands_in = self.stands_in != 0;
         cluster.in_sync = self.in_sync;

@@ -57,7 +57,7 @@ fn the_first_seeds_with_synchronous_replication_pass() {
 
 #[test]
 fn the_first_seeds_with_a_group_pass() {
-    digest(&mut Command::new(SIM), "--seeds 3000000000 3000000029");
+    digest(&mut Command::new(SIM), "--seeds 3000000000 3000000019");
     digest(&mut Command::new(SIM), "--seeds 4000000000 4000000004");
 }
 

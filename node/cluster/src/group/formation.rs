@@ -38,6 +38,8 @@ struct Card {
     contribution: Option<Contribution>,
     is_formed: bool,
     is_intact: bool,
+    /// The last three bits of the number of its restarts.
+    restarts: u8,
     /// The ID of its group, or until there is one the digest of its view.
     number: u32,
 }
@@ -47,7 +49,8 @@ impl Card {
         let ([a, b, c], [d, e, f, g]) = (MARK, self.number.to_be_bytes());
         let state = self.contribution.map_or(7, |it| it as u8) << 1
             | u8::from(self.is_formed)
-            | u8::from(self.is_intact) << 4;
+            | u8::from(self.is_intact) << 4
+            | self.restarts << 5;
         u64::from_be_bytes([a, b, c, state, d, e, f, g])
     }
 
@@ -60,6 +63,7 @@ impl Card {
             contribution,
             is_formed: state & 1 == 1,
             is_intact: state & 16 != 0,
+            restarts: state >> 5,
             number: plan as u32,
         })
     }
@@ -98,8 +102,16 @@ impl Cluster {
             contribution: self.group.contribution,
             is_formed: self.is_formed(),
             is_intact: self.is_intact(),
+            restarts: self.group.restarts as u8 & 7,
             number,
         }
+    }
+
+    /// A number that changes when the master is replaced or restarts; `None` until that has been heard. After a power failure,
+    /// nothing else tells that the connections to it are gone.
+    pub fn reign(&self) -> Option<u64> {
+        let card = self.master().map_or(Some(self.own_card()), |master| Card::decode(master.plan))?;
+        Some(self.node_epoch(self.me) << 3 | u64::from(card.restarts))
     }
 
     /// The value of [`Header::plan`].

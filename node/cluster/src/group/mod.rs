@@ -30,6 +30,8 @@ pub(crate) struct Group {
     /// Why a process was last refused, and when.
     problem: Option<(String, u64)>,
     next_warning: u64,
+    /// How often the process has started from its file.
+    pub(crate) restarts: u64,
     /// The present boot of the host, and the last one in which this member had every write that it had acknowledged; 0 if unknown.
     boot: u64,
     pub(crate) whole_in_boot: u64,

@@ -73,7 +73,7 @@ impl Cluster {
             self.bump_epoch();
             self.take_over_from_master(now);
         }
-        Slot::all().for_each(|slot| _ = self.slots.rebind(&mut self.nodes, slot, self.me));
+        Slot::all().for_each(|slot| self.slots.rebind(&mut self.nodes, slot, self.me));
         self.decree(Roster { voters: [self.my_id()].into(), ..self.roster().clone() }, now);
         self.finish(now);
     }

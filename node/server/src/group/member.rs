@@ -148,7 +148,7 @@ impl Member {
         let (cluster, leads) = (&self.cluster, self.leads());
         let role =
             match cluster.master().filter(|master| !master.is_unreachable()).map(|master| &master.address) {
-                _ if !cluster.is_ok() => Role::Unknown,
+                _ if !cluster.is_ok() || cluster.reign().is_none() => Role::Unknown,
                 Some(at) => {
                     Role::Replica(Ingress { ip: at.ip.clone(), port: at.ports.tcp, tls_port: at.ports.tls })
                 }
@@ -162,7 +162,7 @@ impl Member {
         Status {
             role,
             present: reachable.map(|node| (node.id, in_sync.contains(&node.id))).collect(),
-            epoch: cluster.master().unwrap_or(cluster.myself()).config_epoch,
+            epoch: cluster.reign().unwrap_or(0),
             refuses: !cluster.is_ok() || !(leads || follows) || config.ringmaster.cluster_witness,
             leads,
             may_lack_writes: self.had_data.is_none() || cluster.may_lack_writes(),

@@ -63,7 +63,7 @@ impl Role {
 #[derive(Clone, PartialEq, Eq, Default)]
 struct Status {
     role: Role,
-    /// The epoch of the master.
+    /// Changes when the master is replaced or restarts.
     epoch: u64,
     /// Clients must not use the keys of this process.
     refuses: bool,
@@ -146,7 +146,7 @@ impl Group {
         &self.status.role
     }
 
-    /// The epoch of the master.
+    /// Changes when the master is replaced or restarts.
     #[inline]
     pub fn epoch(&self) -> u64 {
         self.status.epoch
@@ -226,7 +226,9 @@ fn adopt_status(core: &mut Core) {
             core.clients.cut_off_guests(member);
         }
     }
-    if before.role != core.group.status.role {
+    if before.role != core.group.status.role
+        || before.epoch != core.group.epoch() && matches!(before.role, Role::Replica(_))
+    {
         relay::role_changed(core, before.role.serves() && !core.group.role().serves());
     }
 }

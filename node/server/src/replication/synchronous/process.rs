@@ -259,8 +259,10 @@ pub fn ask_for_round(core: &mut Core) -> bool {
             .for_each(|batch| batch.round = Some(shared.needed_round(now)));
         replication.has_process_news |= shared.offset() != offset;
         shared.confirm(now);
-        while let Some(batch) = own.batches.pop_front_if(|batch| shared.verdict(batch.round) == Some(true)) {
+        while let Some(batch) = own.batches.front().filter(|batch| shared.verdict(batch.round) == Some(true))
+        {
             held_replies.pass(Source::Replicas, batch.mark);
+            own.batches.pop_front();
         }
         own.batches.front().is_none_or(|batch| shared.verdict(batch.round).is_none())
     })
