@@ -154,6 +154,11 @@ impl Databases {
         self.each().any(|(_, keys)| is_true(keys))
     }
 
+    /// Whether no database has a key.
+    pub fn are_empty(&self) -> bool {
+        !self.any(|keys| !keys.is_empty())
+    }
+
     /// The number of keys of `slot` in all databases.
     pub fn total_in_slot(&self, slot: Slot) -> usize {
         self.sum(|keys| keys.slot_len(slot))

@@ -146,7 +146,7 @@ fn a_group_with_tls_follows_redis_across_a_failover() {
 fn processes_with_another_layout_or_their_own_data_are_refused() {
     let [mut one, mut other] = ["one", "other"].map(|value| {
         let member = Member::start(1, "--bootstrap yes");
-        member.expect(&format!("SET a {value};SAVE"), "+OK");
+        member.expect(&format!("SELECT 5;SET a {value};SAVE"), "+OK");
         member
     });
     let seeds = format!(
@@ -167,7 +167,8 @@ fn processes_with_another_layout_or_their_own_data_are_refused() {
     other.order("GROUP CREATE", "+OK");
     for (member, value) in [(&one, "one"), (&other, "other")] {
         member.await_info(&["group_state:ok", "group_members:1", "another group"]);
-        member.expect("GET a", value);
+        member.expect("SELECT 5;GET a", value);
+        member.expect("REPLICAOF 127.0.0.1 1", "-ERR REPLICAOF would overwrite");
     }
     one.order("CLUSTER RESET", "-ERR This command is not allowed");
     one.expect("FAILOVER", "-ERR This command is not allowed");

@@ -57,7 +57,7 @@ impl Core {
         if let Ok(replicas) = usize::try_from(config.cluster_replicas)
             && processes > 0
             && !self.loading.is_loading()
-            && self.data.keys().is_empty()
+            && self.data.keys().are_empty()
         {
             self.cluster.form(processes, replicas, now);
         }

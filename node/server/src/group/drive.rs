@@ -48,7 +48,7 @@ pub async fn files_loaded(core: &RefCell<Core>) {
 }
 
 fn has_data(core: &Core) -> bool {
-    !core.data.keys().is_empty()
+    !core.data.keys().are_empty()
         || core.scripting.library_codes().next().is_some()
         || !core.data.indexes().is_unused()
 }

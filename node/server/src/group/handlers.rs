@@ -150,7 +150,7 @@ pub fn set_source(core: &mut Core, source: Option<Address>) -> CommandResult {
         return Err(BUSY);
     }
     // Sentinel sends that to a former replica which has been promoted without it.
-    let is_empty = |core: &mut Core| core.data.keys().is_empty();
+    let is_empty = |core: &mut Core| core.data.keys().are_empty();
     if source.is_some()
         && !core.data.is_imported()
         && core.on_cores(&core.all_cores(), is_empty).contains(&false)
