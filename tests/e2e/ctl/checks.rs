@@ -62,7 +62,9 @@ fn keys_do_not_go_where_they_are_less_safe() {
         assert_eq!(risks(&old, &add), ["settings"], "{directive}");
         Client::connect(new.port).call(&["CONFIG", "SET", directive, usual]);
     }
-    ask(&new, "CONFIG SET appendonly yes maxmemory 16mb");
+    ask(&old, "CONFIG SET notify-keyspace-events Ex");
+    assert_eq!(risks(&old, &add), ["settings"]);
+    ask(&new, "CONFIG SET appendonly yes maxmemory 16mb notify-keyspace-events Ex");
     // The new machine gets the upper half of the slots, which has only the second key.
     ask(&old, "SETRANGE b 20000000 x");
     assert!(risks(&old, &add).is_empty());

@@ -32,6 +32,7 @@ fn settings_and_users_change_everywhere_or_nowhere() {
         ("config set cores 3", "immutable"),
         ("config set port 1", "its own port"),
         ("config set maxmemory 1", "evict"),
+        ("config set min-replicas-to-write 9", "too few machines"),
         ("config set save ", "restart would lose"),
         ("config set requirepass new", "could no longer log in"),
         ("acl setuser app +nonsense", "nonsense"),

@@ -183,6 +183,10 @@ fn plan(session: &Session, machines: &Machines, setup: &Setup, pairs: &[(&str, &
     edit.steps.push((words(&set), words(&undo)));
     edit.saves.extend(rewrite_command(setup));
     edit.harm.extend(harm_to_data(session, setup, &config)?);
+    let wanted = config.replication.min_replicas_to_write as usize;
+    if pairs.iter().any(|(name, _)| *name == "min-replicas-to-write") && wanted >= machines.count() {
+        edit.harm.push(format!("There are too few machines for {wanted} replicas, so writes would fail."));
+    }
     let mut users = setup.users.clone().unwrap_or_default();
     if let Some((_, password)) = pairs.iter().find(|(name, _)| *name == "requirepass") {
         users.set_default_password(password.as_bytes());

@@ -223,10 +223,10 @@ fn memory(it: &Situation) -> Vec<Finding> {
     it.processes.iter().filter(grows).filter(exceeds).map(describe).collect()
 }
 
-/// Whether data is less safe in the second process, if the two differ in a directive.
+/// Whether the data or the application is worse off in the second process, if the two differ in a directive.
 type IsWeaker = fn(&Process, &Process) -> bool;
 
-const SAFEGUARDS: [(&str, IsWeaker); 8] = [
+const SAFEGUARDS: [(&str, IsWeaker); 11] = [
     ("appendonly", |old, _| old.is_on("appendonly")),
     ("appendfsync", |old, new| {
         let rank = |it: &Process| {
@@ -246,6 +246,9 @@ const SAFEGUARDS: [(&str, IsWeaker); 8] = [
         new.number("cluster-databases").max(1) < old.number("cluster-databases")
     }),
     ("maxmemory-policy", |_, _| true),
+    ("notify-keyspace-events", |old, _| !old.setup.setting("notify-keyspace-events").is_empty()),
+    ("proto-max-bulk-len", |old, new| new.number("proto-max-bulk-len") < old.number("proto-max-bulk-len")),
+    ("ingress-parallel-scripts", |old, new| old.has_ingress() && new.is_on("ingress-parallel-scripts")),
 ];
 
 fn settings(it: &Situation) -> Vec<Finding> {
