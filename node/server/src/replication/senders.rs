@@ -59,7 +59,7 @@ mod tests {
         times.map(|time| {
             let now = start + Duration::from_micros(time);
             let wakes = attention.note(time, now);
-            attention.look(now, &mut is_polling);
+            attention.look(now, true, &mut is_polling);
             wakes
         })
     }
