@@ -78,7 +78,7 @@ group! {
     allow_replica_migration: bool = yes_no("cluster-allow-replica-migration", "yes");
     /// Number of replicas that a master must keep when one of them moves to another master.
     migration_barrier: u32 = number("cluster-migration-barrier", 0, INT_MAX, "1");
-    /// Close a cluster bus link when its send buffer exceeds this size. 0 means no limit.
+    /// Close a cluster bus link, or drop the messages for another process, when its send buffer exceeds this size. 0 means no limit.
     link_sendbuf_limit: u64 = memory("cluster-link-sendbuf-limit", 0, ULONG_MAX, "0");
     /// Maximum number of finished slot migrations that CLUSTER GETSLOTMIGRATIONS lists.
     slot_migration_log_max_len: u64 = number("cluster-slot-migration-log-max-len", 0, LONG_MAX, "1000");
