@@ -156,11 +156,16 @@ fn only_connections_without_open_requests_and_other_state_outlast_the_master() {
     let mut idle = replica.client("HELLO 3 AUTH app right;SELECT 2;MULTI;INCR a;INCR b;EXEC");
     let mut lost = ["PING", "WATCH a", "MULTI", "SUBSCRIBE news", "CLIENT TRACKING on bcast"]
         .map(|line| replica.client(line));
+    let mut scripted = replica.client("SELECT 2");
+    let sha = scripted.line("SCRIPT LOAD return").text();
     send(&mut lost[0], "BLPOP jobs 0");
     master.itself().wait_for_blocked(1);
     master.process.kill();
     lost.iter_mut().for_each(|client| assert_eq!(client.read(), None));
     replica.await_field("ringmaster_relayed_clients", "0");
+    expect(&mut scripted, "MULTI;INCR a", "+QUEUED");
+    send(&mut scripted, &format!("EVALSHA {sha} 0;EXEC"));
+    assert_eq!(scripted.read(), None);
     expect(&mut idle, "INCR a", ":2");
     assert!(idle.line("CLIENT INFO").text().contains("user=app redir=-1 resp=3"));
 }

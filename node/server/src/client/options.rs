@@ -57,6 +57,8 @@ pub(super) struct Options {
     pub(super) password: Option<Password>,
     /// The epoch of the first master of the group on which it has written.
     pub(super) written_in: Option<u64>,
+    /// The same for its first command about scripts.
+    pub(super) scripted_in: Option<u64>,
 }
 
 impl Client {

@@ -13,7 +13,7 @@ pub mod greeting;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use commands::table::{CommandRef, Run, ServerCommand};
+use commands::table::{CommandRef, Group, Run, ServerCommand};
 use commands::{CommandResult, Error, error};
 use runtime::executor;
 
@@ -138,7 +138,15 @@ pub fn judge(core: &mut Core, client: &mut Client, command: Option<CommandRef>) 
 /// The same on the master.
 fn serve(core: &Core, client: &mut Client, command: Option<CommandRef>) -> Verdict {
     let Some(command) = command else { return Verdict::Run };
+    let has_lost_scripts = command.group == Group::Scripting && client.note_script(core.group.epoch());
     match command.run {
+        // Libraries remember for each connection which scripts are loaded. NOSCRIPT in EXEC would tear the transaction.
+        Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)
+            if has_lost_scripts && client.in_multi() =>
+        {
+            client.close_after_reply();
+            return Verdict::Later;
+        }
         // A connection cannot follow a handover in the middle of a transaction.
         Run::Server(ServerCommand::Multi | ServerCommand::Watch)
             if core.pause.is_for_failover(core.env.now_ms()) =>

@@ -36,6 +36,7 @@ impl Client {
             redirects,
             password,
             written_in,
+            scripted_in,
             ..
         } = &self.options;
         let flags = [self.proto() == Proto::Resp3, *readonly, *no_evict, *no_touch, *redirects]
@@ -43,8 +44,18 @@ impl Client {
         let texts =
             [password.map(Password::to_hex), Some(db.to_string()), written_in.map(|epoch| epoch.to_string())];
         let [password, db, written_in] = texts.map(|text| text.unwrap_or_default().into_bytes());
-        let words: [&[u8]; 8] =
-            [self.user().name(), &password, &db, &flags, &written_in, name, lib_name, lib_version];
+        let scripted_in = scripted_in.map(|epoch| epoch.to_string()).unwrap_or_default().into_bytes();
+        let words: [&[u8]; 9] = [
+            self.user().name(),
+            &password,
+            &db,
+            &flags,
+            &written_in,
+            &scripted_in,
+            name,
+            lib_name,
+            lib_version,
+        ];
         let mut state = Vec::new();
         resp::write_command(&mut state, words.iter());
         state
@@ -59,7 +70,7 @@ impl Client {
     ) -> Result<(), Error> {
         let (mut words, limits) = (Vec::new(), Limits { bulk_max: i64::from(i32::MAX), authenticated: true });
         resp::parse_complete(state, &limits, |word| words.push(word)).ok_or(MALFORMED)?;
-        let [user, password, db, flags, written_in, name, lib_name, lib_version] =
+        let [user, password, db, flags, written_in, scripted_in, name, lib_name, lib_version] =
             *words.first_chunk().ok_or(MALFORMED)?;
         let [is_resp3, readonly, no_evict, no_touch, redirects] =
             flags.first_chunk().ok_or(MALFORMED)?.map(|flag| flag == b'1');
@@ -74,7 +85,8 @@ impl Client {
             None => self.login = access.default_login(),
         }
         let [name, lib_name, lib_version] = [name, lib_name, lib_version].map(Bytes::copy_from_slice);
-        let written_in = parse_integer(written_in).map(i64::unsigned_abs);
+        let [written_in, scripted_in] =
+            [written_in, scripted_in].map(|text| parse_integer(text).map(i64::unsigned_abs));
         self.options = Options {
             name,
             lib_name,
@@ -86,6 +98,7 @@ impl Client {
             redirects,
             password,
             written_in,
+            scripted_in,
             ..Options::default()
         };
         self.reply.proto = if is_resp3 { Proto::Resp3 } else { Proto::Resp2 };
@@ -110,6 +123,11 @@ impl Client {
     #[inline]
     pub fn note_write(&mut self, epoch: u64) {
         self.options.written_in.get_or_insert(epoch);
+    }
+
+    /// Notes that it uses scripts on the master of this `epoch`. Returns whether it has done so on another.
+    pub fn note_script(&mut self, epoch: u64) -> bool {
+        *self.options.scripted_in.get_or_insert(epoch) != epoch
     }
 
     /// Whether it has written on another master than that of `epoch`. It is told only once.
