@@ -67,7 +67,10 @@ pub fn check_owner(core: &Core, demand: Demand, is_migrating: bool) -> Result<()
         false => state_forbids(core, table::STALE, false),
     };
     if let Some(error) = error {
-        return Err(if may_wait && !may_refuse { Obstacle::Later } else { Obstacle::State(error) });
+        // A group that was told REPLICAOF NO ONE stays a replica until the end of this pause.
+        let is_promoted = core.data.is_imported() && core.pause.is_for_failover(core.env.now_ms());
+        let passes = !may_refuse || is_promoted && core.pause.holds(flags, core.env.now_ms());
+        return Err(if may_wait && passes { Obstacle::Later } else { Obstacle::State(error) });
     }
     if may_refuse && core.data.uncovers_copies(&core.cluster, command) {
         return Err(Obstacle::State(INTERRUPTED));
