@@ -25,7 +25,7 @@ impl Cluster {
             ("myid", self.my_id().to_string()),
             ("role", self.role_in_group(self.myself()).into()),
             ("state", state.into()),
-            ("problem", self.group_problem().into()),
+            ("problem", self.group_problem(has_master).into()),
             ("epoch", self.node_epoch(self.me).to_string()),
             ("master", master.map(address).unwrap_or_default()),
             ("members", members.len().to_string()),
@@ -42,7 +42,7 @@ impl Cluster {
         fields.into_iter().map(|(name, value)| (format!("group_{name}"), value)).chain(members).collect()
     }
 
-    fn group_problem(&self) -> &str {
+    fn group_problem(&self, has_master: bool) -> &str {
         match (&self.group.problem, self.state()) {
             (Some((text, at)), _) if self.clock < at + PROBLEM_MS + self.handshake_timeout() => text,
             _ if !self.is_formed() => "",
@@ -50,7 +50,17 @@ impl Cluster {
                 "No majority of the voters answers."
             }
             _ if self.may_be_stale() => "Waiting for a replica that may have newer data.",
-            _ => "",
+            _ if has_master => "",
+            _ if self
+                .master()
+                .is_none_or(|master| !master.is_unreachable() && !master.flags.has(Flags::NOADDR)) =>
+            {
+                "Waiting for a master to take up its role."
+            }
+            _ => {
+                "The master does not answer, and no replica has taken over. If none does and the master is gone for \
+                 good, send GROUP FAILOVER FORCE to the best replica."
+            }
         }
     }
 
