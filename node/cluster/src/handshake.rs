@@ -205,6 +205,6 @@ impl Cluster {
     }
 }
 
-fn announced_or_seen_ip(header: &Header, seen: &str) -> String {
+pub(crate) fn announced_or_seen_ip(header: &Header, seen: &str) -> String {
     if header.ip.is_empty() { seen.into() } else { header.ip.into() }
 }

@@ -1,5 +1,7 @@
 //! `cluster-layout replicated`: the ways into a group, and what it refuses. The simulator has the faults.
 
+use std::fs;
+
 use kit::{Client, Process, free_ports, ringmaster, standalone_peer, wait_until};
 
 use crate::one_server::expect;
@@ -179,4 +181,53 @@ fn the_server_says_that_replicaof_is_not_synchronous() {
     let master = Member::start(1, "--bootstrap yes");
     let replica = Member::start(1, &format!("--masterauth word --replicaof 127.0.0.1 {}", master.ingress));
     [&master, &replica].iter().for_each(|member| member.await_log("a failover by Sentinel can lose"));
+}
+
+/// A master and its in-sync replica.
+fn pair(more: &str) -> [Member; 2] {
+    let [master, replica] = [(); 2].map(|()| Member::start(1, &format!("{LAYOUT} {more}")));
+    wait_until("it has loaded its files", || login(master.process.port).line("GROUP CREATE").text() == "OK");
+    master.add(&replica);
+    master.await_info(&["group_voters:2", "ready=1"]);
+    wait_until("the replica has stored that it is in sync", || {
+        fs::read_to_string(replica.process.folder.join("group.conf"))
+            .is_ok_and(|text| !text.contains("wholeInBoot 0"))
+    });
+    [master, replica]
+}
+
+#[test]
+fn after_a_restart_of_all_a_master_with_an_older_aof_gives_way() {
+    let mut members = pair("--appendonly yes");
+    let (aof, older) = (members[0].process.aof_folder(), members[0].process.folder.join("older"));
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    kit::copy_folder(&aof, &older);
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    members.iter_mut().for_each(|member| member.process.kill());
+    fs::remove_dir_all(&aof).unwrap();
+    fs::rename(older, aof).unwrap();
+    members.iter_mut().for_each(|member| member.process.restart(&[]).unwrap());
+    members.iter().for_each(|member| member.await_info(&["group_state:ok"]));
+    members[1].await_lead();
+    members[1].expect("GET a", "2");
+}
+
+#[test]
+fn a_second_process_with_the_id_of_a_member_is_refused() {
+    let ([master, replica], mut twin) = (pair(""), Member::start(1, LAYOUT));
+    twin.process.kill();
+    fs::copy(replica.process.folder.join("group.conf"), twin.process.folder.join("group.conf")).unwrap();
+    twin.process.restart(&[]).unwrap();
+    master.await_info(&[&format!("it has the ID of the member at 127.0.0.1:{}", replica.ingress)]);
+    master.expect("INCR a", ":1");
+    twin.await_info(&["group_state:down"]);
+    assert_ne!(login(twin.process.port).info_in("group", "group_problem"), "");
+}
+
+#[test]
+fn a_write_right_after_replicaof_no_one_waits_for_the_promotion() {
+    let member = Member::start(1, &format!("{LAYOUT} --replicaof 127.0.0.1 {}", free_ports(1)));
+    member.await_lead();
+    member.expect("INCR a", "-READONLY");
+    member.expect("REPLICAOF NO ONE;INCR a", ":1");
 }

@@ -83,6 +83,11 @@ impl Card {
     }
 }
 
+/// See [`Card::restarts`].
+pub(super) fn restarts_in(plan: u64) -> Option<u8> {
+    Card::decode(plan).map(|card| card.restarts)
+}
+
 impl Node {
     /// See [`Cluster::is_intact`].
     pub(crate) fn is_intact(&self) -> bool {
@@ -144,7 +149,7 @@ impl Cluster {
                 if card.is_formed && !own.is_formed {
                     self.formation.digest = card.number.into();
                 }
-                return true;
+                return !self.refuses_twin(via, header, now);
             }
         };
         // A founder's packet from before the formation can come late.
@@ -161,7 +166,7 @@ impl Cluster {
         false
     }
 
-    fn refuse_process(&mut self, via: Source, header: &Header, conflict: &str, now: u64) {
+    pub(super) fn refuse_process(&mut self, via: Source, header: &Header, conflict: &str, now: u64) {
         let ip = via.link().and_then(|link| self.links.get(link)).map_or("", |link| &link.peer_ip);
         let text = format!("Refusing the process at {ip}:{}: {conflict}.", header.port);
         if now >= self.group.next_warning {

@@ -5,12 +5,15 @@
 //!
 //! - `formation`: how a group begins, and whose packets a member refuses.
 //! - `report`: the fields of INFO.
+//! - `twins`: a second process with the ID of a member.
 //! - This file: what differs because replicas vote, and what the server asks.
 
 mod formation;
 mod report;
+mod twins;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use base::NodeId;
 
@@ -30,6 +33,8 @@ pub(crate) struct Group {
     /// Why a process was last refused, and when.
     problem: Option<(String, u64)>,
     next_warning: u64,
+    /// By their ID, IP address and bus port.
+    twins: BTreeMap<(NodeId, String, u16), twins::Twin>,
     /// How often the process has started from its file.
     pub(crate) restarts: u64,
     /// The present boot of the host, and the last one in which this member had every write that it had acknowledged; 0 if unknown.
@@ -84,11 +89,13 @@ impl Cluster {
                 && self.group.whole_in_boot == self.group.boot
     }
 
-    /// After both have restarted: whether this replica's AOF may have writes that a power failure has taken from `master`.
+    /// After both have restarted: whether this replica's AOF may have writes that `master` has lost.
     pub(crate) fn has_better_log(&self, master: &Node) -> bool {
         // Data whose offset is unknown have the offset 1.
         let is_longer = (2..self.replication.offset).contains(&master.offset) && self.in_sync.has_loaded_aof;
-        self.config.is_group && !master.is_intact() && (self.is_intact() || is_longer)
+        // A master cannot tell that its files were cut or replaced by older ones.
+        self.config.is_group
+            && if self.is_intact() == master.is_intact() { is_longer } else { self.is_intact() }
     }
 
     /// The master of this replica.
