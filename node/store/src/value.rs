@@ -114,7 +114,7 @@ macro_rules! define_value_ref {
             pub fn copy(self) -> Value<'static> {
                 match self {
                     ValueRef::String(value) => string::copy(value),
-                    $(ValueRef::$name(value) => Value::$name(value.clone()),)*
+                    $(ValueRef::$name(value) => Value::$name(base::shared::deep_clone(value)),)*
                 }
             }
 

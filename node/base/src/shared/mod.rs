@@ -7,6 +7,7 @@ mod map;
 mod tests;
 mod vec;
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::ptr;
@@ -22,8 +23,27 @@ use crate::probe::{self, Mark};
 const CHUNK: usize = 256;
 
 /// A box that copies its content at the first change after a clone.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub struct Shared<T>(Arc<T>);
+
+thread_local! {
+    /// Set during [`deep_clone`]. That lets the derived `Clone` of each container serve for both kinds of clone.
+    static IS_DEEP: Cell<bool> = const { Cell::new(false) };
+}
+
+/// A clone that shares nothing. Two keys must not, because each is counted in the memory of its own core.
+pub fn deep_clone<T: Clone>(value: &T) -> T {
+    let was_deep = IS_DEEP.replace(true);
+    let clone = value.clone();
+    IS_DEEP.set(was_deep);
+    clone
+}
+
+impl<T: Clone> Clone for Shared<T> {
+    fn clone(&self) -> Self {
+        if IS_DEEP.get() { Shared::new(T::clone(self)) } else { Shared(self.0.clone()) }
+    }
+}
 
 impl<T> Shared<T> {
     /// Boxes `value`.
