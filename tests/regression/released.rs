@@ -10,7 +10,7 @@ use std::{fs, io};
 use kit::{Client, Contents, Process, Value, ask, free_ports, ringmaster, ringmaster_with_file, wait_until};
 
 /// The first client ports in the sample data.
-const FIRST_PORTS: [u16; 3] = [12_950, 13_450, 13_460];
+const FIRST_PORTS: [u16; 4] = [12_950, 13_450, 13_460, 13_560];
 /// A time in the year 2100, unix seconds.
 const FAR: &str = "4102444800";
 

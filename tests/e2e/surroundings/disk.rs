@@ -19,11 +19,15 @@ fn server_with_a_bad_file(policy: &str) -> Process {
 
 #[test]
 fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
-    let mut server = server_with_a_bad_file("no");
-    let in_the_way = server.folder.join("appendonlydir/appendonly.aof.2.base.rdb");
-    fs::create_dir(&in_the_way).unwrap();
-    let mut client = server.connect_when_ok();
-    assert_eq!(client.line("INCR n").to_string(), ":1");
+    // The server soon replaces a linked file by itself. The write must come before that.
+    let attempt = |_| {
+        let server = server_with_a_bad_file("no");
+        let in_the_way = server.folder.join("appendonlydir/appendonly.aof.2.base.rdb");
+        fs::create_dir(&in_the_way).ok()?;
+        let mut client = server.connect_when_ok();
+        (client.line("INCR n").to_string() == ":1").then_some((server, client, in_the_way))
+    };
+    let (mut server, mut client, in_the_way) = (0..20).find_map(attempt).expect("a write is accepted");
     assert_eq!(client.line("CONFIG SET appendfsync everysec").text(), "OK");
     wait_until("a rewrite has failed", || client.info("aof_last_bgrewrite_status") == "err");
     assert_eq!(client.line("WAITAOF 1 0 1200").to_string(), "*[:0, :0]");

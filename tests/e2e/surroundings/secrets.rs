@@ -1,7 +1,7 @@
 //! Passwords stay out of SLOWLOG, MONITOR and the process list, and copies of the data are private.
 
 use std::fs;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
@@ -65,7 +65,12 @@ fn the_tools_hide_their_passwords_from_the_process_list() {
                 Command::new(binary(tool)).args(words.split(' ')).stderr(Stdio::null()).spawn().unwrap();
             let (mut link, mut login) = (None, [0; 24]);
             wait_until("it connects", || server.accept().map(|(new, _)| link = Some(new)).is_ok());
-            link.as_ref().unwrap().read_exact(&mut login).unwrap();
+            let mut link = link.unwrap();
+            if tool == "ringmaster-ctl" {
+                link.read_exact(&mut kit::encode(&["RELAY", "OFF"])).unwrap();
+                link.write_all(b"+OK\r\n").unwrap();
+            }
+            link.read_exact(&mut login).unwrap();
             let line = command_line(child.id());
             child.kill().unwrap();
             child.wait().unwrap();
