@@ -106,7 +106,8 @@ fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
         true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
         false => core.cluster.may_be_stale() && flags & table::WRITE != 0,
     };
-    let is_shut = core.group.refuses_keys() && flags & (table::WRITE | table::READONLY) != 0;
+    let is_shut =
+        core.group.still_refuses_keys(&core.shared.group) && flags & (table::WRITE | table::READONLY) != 0;
     if is_doubtful || is_shut && !core.data.is_replaying() {
         probe::mark(Mark::DoubtfulMasterRefusesCommand);
         return Some(DOWN);

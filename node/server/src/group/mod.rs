@@ -158,6 +158,12 @@ impl Group {
         self.status.refuses
     }
 
+    /// The same, unless that has just ended. A sibling that has heard of it first may already pass requests to this core.
+    #[inline]
+    pub fn still_refuses_keys(&self, shared: &SharedGroup) -> bool {
+        self.status.refuses && (shared.version.load(SeqCst) == self.version || lock(&shared.status).refuses)
+    }
+
     /// Whether the process may give its data to a replica, which perhaps `is_member` of a group.
     pub fn may_feed(&self, is_member: bool) -> bool {
         self.status.leads || !self.status.refuses && !is_member
