@@ -282,12 +282,11 @@ mod tests {
 
     #[test]
     fn sections_by_name() {
-        let usual =
-            "Server Clients Memory Persistence Stats Replication CPU Modules Errorstats Cluster Keyspace";
+        let usual = "Server Clients Memory Persistence Stats Replication CPU Modules Errorstats Cluster Group Keyspace";
         assert_eq!(asked("info"), usual);
         assert_eq!(asked("info default"), usual);
         assert_eq!(asked("info cpu nosuch KEYSPACE"), "CPU Keyspace");
-        assert_eq!(asked("info commandstats default").split(' ').count(), 12);
+        assert_eq!(asked("info commandstats default").split(' ').count(), 13);
         assert_eq!(asked("info all"), asked("INFO Everything"));
         assert_eq!(asked("info all").split(' ').count(), SECTIONS.len() - 1);
         assert_eq!(asked("info debug"), "Debug");
