@@ -51,7 +51,7 @@ class Machine:
             f"port {port}", f"ingress-port {self.ingress}", f'dir "{folder}"', "bind 127.0.0.1", "appendonly yes",
             f"requirepass {PASSWORD}", f"masterauth {PASSWORD}", "cluster-secret bus", "repl-diskless-sync-delay 0",
             # On a busy host, the replicas would never be in sync.
-            "synchronous-replication-timeout 7000", *lines, ""]))
+            "synchronous-replication-timeout 3500", *lines, ""]))
 
     def start(self):
         with open(self.folder / "log", "a") as log:
