@@ -4,7 +4,7 @@ use json::Budget;
 use roaring::{MultiOps, RoaringBitmap};
 use smallvec::SmallVec;
 
-use super::{Scope, is_within};
+use super::Scope;
 use crate::Result;
 use crate::index::{DocId, GAP};
 use crate::query::{Node, Pattern};
@@ -190,11 +190,7 @@ impl Matcher {
                 places.iter().any(|[latitude, longitude]| circle.contains(*latitude, *longitude))
             }
             Node::Missing(field) => !index.columns[*field].present.contains(id),
-            Node::Near(at, radius) => {
-                let target = &scope.request.query.targets[*at];
-                is_within(index.vectors(target.field).least_distance(&target.probe, id), *radius)
-                    && scope.distance(*at, id).is_some_and(|distance| distance <= *radius)
-            }
+            Node::Near(target, radius) => scope.is_near(*target, *radius, id),
             Node::Keys => self.keys.contains(id),
         }
     }

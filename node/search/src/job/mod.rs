@@ -3,9 +3,10 @@
 //! A job first finds candidates in the columns, and then visits them in steps. Keys may change between steps. Each
 //! document is then judged as it is when its turn comes, and one that is added meanwhile is not seen.
 //!
-//! - `matcher`: which documents match. `score`: how well.
+//! - `matcher`: which documents match. `score`: how well. `near`: KNN and ranges of vectors.
 
 mod matcher;
+mod near;
 mod score;
 
 use std::cell::LazyCell;
@@ -18,10 +19,9 @@ pub use score::Statistics;
 use store::Keyspace;
 
 use crate::Result;
-use crate::document::{Cell, Document};
-use crate::index::{DocId, Index, exact_distance};
+use crate::document::Document;
+use crate::index::{DocId, Index};
 use crate::job::matcher::{EFFORT_MAX, Matcher};
-use crate::query::Nearest;
 use crate::request::{Origin, Output, Request};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
@@ -32,14 +32,8 @@ const STEP: usize = 64;
 /// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
 const VECTOR_STEP: (usize, usize) = (512, 256 * 1024);
 
-/// How many vectors are on their way from memory while one is compared.
-const VECTORS_AHEAD: usize = 5;
-
 /// Up to this number of results, they are loaded only when the job pauses. Most are displaced before that.
 const LOADED_LATE_MAX: usize = 128;
-
-/// The most vectors that a search of a graph may be expected to compare. It cannot pause.
-const GRAPH_VISITS_MAX: usize = 50_000;
 
 /// A job that hands its rows over pauses when it has this many bytes. A job also reports its memory in such steps.
 const BATCH_BYTES: usize = 256 << 10;
@@ -66,17 +60,6 @@ impl<'a> Scope<'a> {
     fn document(self, id: DocId) -> Option<Document<'a>> {
         let doc = self.index.doc(id);
         Document::find(self.keys, self.request.definition.is_json, doc.slot(), doc.key(), self.now_ms)
-    }
-
-    /// The exact distance from a vector of the query, with the precision of Redis.
-    fn distance(self, target: usize, id: DocId) -> Option<f64> {
-        let (definition, target) = (&self.request.definition, &self.request.query.targets[target]);
-        let Ok(Cell::Vector(vector)) = self.document(id)?.cell(definition, &definition.fields[target.field])
-        else {
-            return None;
-        };
-        let distance = exact_distance(target.options.metric, &target.vector, &vector);
-        Some(if target.options.element.bytes() == 8 { distance } else { (distance as f32).into() })
     }
 
     fn value(self, origin: &Origin, id: DocId, score: f64) -> Option<Scalar> {
@@ -225,25 +208,6 @@ impl Job {
         Ok((job, statistics))
     }
 
-    /// Leaves only the candidates that the graph finds or does not have, if that is faster than comparing all.
-    fn narrow_by_graph(&mut self, scope: Scope<'_>, nearest: &Nearest) {
-        let target = &scope.request.query.targets[nearest.target];
-        let (Some(ef), Some(graph)) = (nearest.ef, target.options.graph) else { return };
-        let (vectors, count) = (scope.index.vectors(target.field), self.candidates.len() as usize);
-        let expected =
-            (ef.max(16) * graph.links).saturating_mul(scope.index.all.len() as usize) / count.max(1);
-        let cost = if self.is_exact { 1 } else { scope.request.query.cost };
-        if expected > (count / 2).min(GRAPH_VISITS_MAX / cost) {
-            return;
-        }
-        let is_wanted = |id| self.candidates.contains(id) && self.accepts(scope, id);
-        let found = vectors.nearest(&target.probe, ef, 8 * expected, &is_wanted);
-        if let Some(found) = found.filter(|found| found.len() >= nearest.count) {
-            self.first = found.into_iter().rev().collect();
-            self.candidates &= vectors.outside_graph();
-        }
-    }
-
     #[inline]
     fn accepts(&self, scope: Scope<'_>, id: DocId) -> bool {
         self.is_exact
@@ -337,38 +301,6 @@ impl Job {
         Ok(())
     }
 
-    fn visit_near(
-        &mut self,
-        scope: Scope<'_>,
-        statistics: &Statistics,
-        nearest: &Nearest,
-        ids: &[DocId],
-    ) -> Result<()> {
-        let target = &scope.request.query.targets[nearest.target];
-        let vectors = scope.index.vectors(target.field);
-        let most = |job: &Job| job.worst().and_then(|worst| worst.rank.0.number()).unwrap_or(f64::MAX);
-        let (mut near, most_before) = (Vec::new(), most(self));
-        ids.iter().take(VECTORS_AHEAD).for_each(|id| vectors.prefetch(*id));
-        for (at, id) in ids.iter().enumerate().filter(|_| nearest.count > 0) {
-            ids.get(at + VECTORS_AHEAD).into_iter().for_each(|later| vectors.prefetch(*later));
-            let least = vectors.least_distance(&target.probe, *id);
-            if is_within(least, most_before) {
-                near.push((least, id));
-            }
-        }
-        // An exact distance needs the key. After the nearest, few others can still be near enough.
-        near.sort_unstable_by(|one, other| one.0.total_cmp(&other.0));
-        for (least, id) in near {
-            if is_within(least, most(self))
-                && let Some(distance) = scope.distance(nearest.target, *id)
-            {
-                let score = self.matcher.score(scope, statistics, *id);
-                self.offer(scope, *id, Rank(Scalar::Number(distance), false), score)?;
-            }
-        }
-        Ok(())
-    }
-
     #[inline]
     fn offer(&mut self, scope: Scope<'_>, id: DocId, rank: Rank, score: f64) -> Result<()> {
         if let Some(worst) = self.worst() {
@@ -396,10 +328,4 @@ impl Job {
         self.bytes = 0;
         std::mem::take(&mut self.hits).into_vec()
     }
-}
-
-/// Whether a distance of at least `least` may be `most` or less after it is rounded to 32 bits.
-#[inline]
-fn is_within(least: f64, most: f64) -> bool {
-    least - least.abs() * 1e-6 <= most
 }
