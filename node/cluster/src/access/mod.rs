@@ -6,6 +6,9 @@
 //!
 //! Two closed nodes that were introduced to each other may have no password in common. So each gives the address that it
 //! dials an *invitation*: a random key, which it accepts as long as it waits for an introduced node.
+//!
+//! Calls between processes read and delete keys. Without a secret, both ends of their lane therefore prove `masterauth` or
+//! such a password, if clients need one. A peer that is called could also ask this node to log in as its replica.
 
 mod guard;
 
@@ -53,6 +56,10 @@ pub struct Policy {
     pub secondary_secret: Option<Key>,
     /// The passwords with which a client could run CLUSTER MEET.
     pub passwords: Vec<Key>,
+    /// `masterauth`, in the form of these.
+    pub login: Option<Key>,
+    /// Whether a client must log in for that.
+    pub is_locked: bool,
     /// Whether this is a standalone server with a password.
     pub is_standalone: bool,
     /// Whether protected mode rejects clients of other hosts.
@@ -71,6 +78,8 @@ impl Default for Policy {
             secret,
             secondary_secret,
             passwords,
+            login: None,
+            is_locked: false,
             is_standalone: false,
             is_protected: false,
             is_reachable: true,
@@ -132,12 +141,23 @@ impl Cluster {
 
     /// The settings for the switch of this process. They change with the configuration and the policy.
     pub fn switch_settings(&self) -> Settings {
+        let Policy { secret, passwords, login, is_locked, .. } = &self.access.policy;
+        let mut call_keys = self.access.secrets.clone();
+        if secret.is_none() {
+            call_keys.extend(
+                passwords.iter().take(MAX_PASSWORDS).filter(|key| Some(**key) != *login).chain(login),
+            );
+        }
+        // Where users log in only with certificates, so do nodes.
+        let has_only_certificates = self.config.tls_cluster && call_keys.is_empty();
         Settings {
+            calls_need_proof: secret.is_some() || *is_locked && !has_only_certificates,
+            call_keys,
             node_timeout: self.config.node_timeout,
             ping_interval: self.config.ping_interval_ms(),
             sendbuf_limit: self.config.link_sendbuf_limit,
             secrets: self.access.secrets.clone(),
-            needs_proof: self.access.policy.secret.is_some(),
+            needs_proof: secret.is_some(),
             random: self.access.policy.random,
         }
     }

@@ -13,28 +13,34 @@
 //! 2 pong     for each core: digest u64  replication offset u64
 //! 3 packet   sending core u16  count u16  receiving cores (u16 each)  length u32  runs
 //! 4 message  sending core u16  receiving core u16 (0xFFFF: all)  length u32  channel  message
+//! 5 request  number u64  receiving node (40)  bytes
+//! 6 reply    number u64  outcome u8 (0: done, 1: dropped, 2: overloaded)  bytes
 //! ```
 //!
 //! A frame is short, so that neither its proof nor a long message holds up other connections. A packet is mostly a bitmap
 //! of slots, so it is sent as runs of 8-byte words: two bits say whether the words follow, are all zeros or are all ones,
 //! and six bits have their number less one.
 //!
-//! A new kind of item or lane, such as requests and replies, needs a new [`VERSION`]. The greeting has the acceptor's, and
-//! the frames of both ends have the lesser of the two. So anything unknown is an error.
+//! Anything unknown is an error. So a new kind of item needs a new [`VERSION`] or a new lane. The greeting names the last
+//! lane that the acceptor knows.
 
 use std::fmt;
 
 use base::{NODE_ID_LEN, NodeId};
+use bytes::Bytes;
 
+use super::Failure;
 use crate::publish::ProcessId;
 use crate::wire::{self, WireError};
 
 /// The newest version of the format.
 pub const VERSION: u16 = 1;
-/// A signature, and [`VERSION`] in the last two bytes.
-pub const GREETING: [u8; 6] = [b'R', b'M', b't', b'k', (VERSION >> 8) as u8, VERSION as u8];
+/// A signature, and the last lane in the last two bytes.
+pub const GREETING: [u8; 6] = [b'R', b'M', b't', b'k', 0, Lane::Calls as u8];
 /// The most bytes of items in a frame.
 pub(crate) const MAX_PAYLOAD: usize = 64 * 1024;
+/// The most bytes in a request or a reply.
+pub(super) const MAX_CALL: usize = 512 << 20;
 
 const MAX_CORES: usize = 4096;
 const ITEM_HEAD: usize = 5;
@@ -48,6 +54,8 @@ const PING: u8 = 1;
 const PONG: u8 = 2;
 const PACKET: u8 = 3;
 const MESSAGE: u8 = 4;
+const REQUEST: u8 = 5;
+const REPLY: u8 = 6;
 
 /// The first bytes of a dialer.
 pub fn knock() -> Vec<u8> {
@@ -114,10 +122,12 @@ impl fmt::Display for FrameError {
 }
 
 /// What a connection is for. Each lane has its own, so that none waits for another.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) enum Lane {
+    #[default]
     Control = 0,
     Messages = 1,
+    Calls = 2,
 }
 
 /// What a heartbeat says about one core.
@@ -169,6 +179,8 @@ pub(super) enum Item {
     Pong(Vec<Pulse>),
     Packet { from: u16, to: Vec<u16>, bytes: Vec<u8> },
     Message(Message),
+    Request { number: u64, to: NodeId, body: Bytes },
+    Reply { number: u64, outcome: Result<Bytes, Failure> },
 }
 
 fn item(kind: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -199,6 +211,21 @@ pub(super) fn pong(pulses: impl Iterator<Item = Pulse>) -> Vec<u8> {
 pub(super) fn packet(from: u16, to: &[u16], compressed: &[u8]) -> Vec<u8> {
     let cores = Vec::from_iter([from, to.len() as u16].iter().chain(to).map(|core| core.to_be_bytes()));
     item(PACKET, &[cores.as_flattened(), compressed])
+}
+
+pub(super) fn request(number: u64, to: NodeId, body: Bytes) -> [Bytes; 2] {
+    call(REQUEST, number, to.as_bytes(), body)
+}
+
+pub(super) fn reply(number: u64, outcome: Result<Bytes, Failure>) -> [Bytes; 2] {
+    let code = outcome.as_ref().err().map_or(0, |failure| 1 + u8::from(*failure == Failure::Overloaded));
+    call(REPLY, number, &[code], outcome.unwrap_or_default())
+}
+
+/// An item in two parts, since its body may be too long to copy.
+fn call(kind: u8, number: u64, field: &[u8], body: Bytes) -> [Bytes; 2] {
+    let len = (WORD + field.len() + body.len()) as u32;
+    [[&[kind][..], &len.to_be_bytes(), &number.to_be_bytes(), field].concat().into(), body]
 }
 
 pub(super) fn compress(packet: &[u8]) -> Vec<u8> {
@@ -252,7 +279,8 @@ pub(super) fn take_items(stream: &mut Vec<u8>, lane: Option<Lane>) -> Result<Vec
             (PONG, Some(Lane::Control)) => ITEM_HEAD + MAX_CORES * size_of::<Pulse>(),
             (PACKET, Some(Lane::Control)) => wire::MAX_PING_LEN,
             (MESSAGE, Some(Lane::Messages)) => wire::MAX_PACKET_LEN,
-            (..=MESSAGE, _) => return Err(OUT_OF_PLACE),
+            (REQUEST | REPLY, Some(Lane::Calls)) => ITEM_HEAD + WORD + NODE_ID_LEN + MAX_CALL,
+            (..=REPLY, _) => return Err(OUT_OF_PLACE),
             _ => return Err(FrameError::UnknownItem(kind)),
         };
         let len = ITEM_HEAD + u32::from_be_bytes(len) as usize;
@@ -291,6 +319,21 @@ fn parse(bytes: Vec<u8>) -> Result<Item, FrameError> {
             let to = (0..reader.u16()?).map(|_| reader.u16()).collect::<Result<_, _>>()?;
             Item::Packet { from, to, bytes: expand(reader)? }
         }
+        REQUEST => {
+            let (number, to) = (reader.u64()?, reader.node()?);
+            let body = Bytes::from(bytes).slice(ITEM_HEAD + WORD + NODE_ID_LEN..);
+            return Ok(Item::Request { number, to, body });
+        }
+        REPLY => {
+            let number = reader.u64()?;
+            let outcome = match reader.array()? {
+                [0] => Ok(Bytes::from(bytes).slice(ITEM_HEAD + WORD + 1..)),
+                [1] => Err(Failure::Lost),
+                [2] => Err(Failure::Overloaded),
+                _ => return Err(FrameError::Malformed("an unknown outcome")),
+            };
+            return Ok(Item::Reply { number, outcome });
+        }
         _ => {
             let (_cores, channel) = (reader.take(4)?, reader.u32()?);
             reader.take(channel as usize)?;
@@ -304,14 +347,14 @@ fn parse_hello(reader: &mut Reader) -> Result<Item, FrameError> {
     let lane = match reader.array()? {
         [0] => Lane::Control,
         [1] => Lane::Messages,
+        [2] => Lane::Calls,
         _ => return Err(FrameError::Malformed("an unknown lane")),
     };
     let (process, [len]) = (ProcessId(reader.array()?), reader.array()?);
     let dialed = String::from_utf8_lossy(reader.take(len.into())?).into_owned();
     let mut members = Vec::new();
     while members.is_empty() || !reader.0.is_empty() {
-        let id = NodeId::from_bytes(reader.take(NODE_ID_LEN)?);
-        members.push(id.map_err(|_| FrameError::Wire(WireError::NodeId))?);
+        members.push(reader.node()?);
     }
     Ok(Item::Hello { lane, process, dialed, members })
 }
@@ -325,6 +368,10 @@ impl<'a> Reader<'a> {
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], FrameError> {
         Ok(self.take(N)?.try_into().expect("it has this length"))
+    }
+
+    fn node(&mut self) -> Result<NodeId, FrameError> {
+        NodeId::from_bytes(self.take(NODE_ID_LEN)?).map_err(|_| FrameError::Wire(WireError::NodeId))
     }
 
     fn u16(&mut self) -> Result<u16, FrameError> {

@@ -8,7 +8,7 @@
 //! [`Order`]s, and gets [`Notice`]s.
 //!
 //! - `frame`: the bytes on a trunk.
-//! - `switch`: dialing, admission, the heartbeat, and the way of each packet.
+//! - `switch`: dialing, admission, the heartbeat, the way of each packet, and calls.
 //! - `seats`: a core's links on the trunks.
 //! - `outbox`: what a core sends on them.
 //! - `vouching`: when the heartbeat of a process saves a core its pings.
@@ -24,7 +24,7 @@ use base::NodeId;
 pub use self::frame::{Message, Pulse};
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::seats::{Transport, Trunk};
-pub use self::switch::{Action, Settings, Switch};
+pub use self::switch::{Action, Caller, Failure, Settings, Switch};
 use crate::access::Refusal;
 use crate::links::LinkId;
 use crate::publish::ProcessId;

@@ -1,6 +1,6 @@
 //! Tells the cluster state machine who may use the bus, and the operator if that is anybody.
 
-use acl::{User, Users};
+use acl::{Password, User, Users};
 use cluster::Cluster;
 use cluster::access::{Key, MAX_PASSWORDS, OPEN, Policy};
 use commands::Args;
@@ -50,11 +50,14 @@ fn policy(config: &Config, users: &Users, bus: &Bus) -> Policy {
     let hashes = operators.into_iter().flat_map(|user| user.password_hashes());
     let key = |secret: &str| (!secret.is_empty()).then(|| Key::of(secret));
     let default = users.default_user();
+    let (is_locked, login) = (users.requires_auth() || !may_meet(default), &config.replication.masterauth);
     Policy {
         secret: key(&config.cluster.secret),
         secondary_secret: key(&config.cluster.secondary_secret),
         passwords: hashes.take(MAX_PASSWORDS).map(|hash| Key::of(&hash)).collect(),
-        is_standalone: config.ringmaster.ingress_standalone && (users.requires_auth() || !may_meet(default)),
+        login: (!login.is_empty()).then(|| Key::of(&Password::of(login.as_bytes()).to_hex())),
+        is_locked,
+        is_standalone: config.ringmaster.ingress_standalone && is_locked,
         is_protected: config.network.protected_mode && default.needs_no_password(),
         is_reachable: bus.listens_to_other_hosts(),
         random: random_u64,

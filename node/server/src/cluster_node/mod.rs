@@ -46,7 +46,7 @@ pub struct ClusterNode {
     /// The versions of the configuration and of the users that the policy of the bus comes from.
     policy_versions: Option<(u64, u64)>,
     has_warned_of_open_bus: bool,
-    /// The version of the configuration, and the TLS files, that the bus thread was last told of.
+    /// The version of the configuration and the users, and the TLS files, that the bus thread was last told of.
     switch_version: Option<(u64, Option<u64>)>,
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.

@@ -135,3 +135,8 @@ pub async fn align_at_start(core: &RefCell<Core>) {
         executor::sleep(RETRY).await;
     }
 }
+
+/// Has the definitions of this core compared with the others soon.
+pub fn hurry(core: &mut Core) {
+    review(core);
+}

@@ -127,7 +127,7 @@ impl World {
                     assert!(level != cluster::Level::Warning, "process {process}: {text}");
                     self.trace(|_| format!("process {process}: {text}"));
                 }
-                Action::Deliver(..) => {}
+                Action::Deliver(..) | Action::Serve(..) | Action::Answer(..) => {}
             }
         }
         sends.into_iter().for_each(|(id, bytes)| self.send(cores[0], Socket::Trunk(id), bytes.into()));

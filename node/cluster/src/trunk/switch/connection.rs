@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use bytes::{Buf, Bytes};
 
 use super::Settings;
+use super::calls::Calls;
 use crate::access::{Frame, Guard, Refusal};
 use crate::trunk::frame::{self, FrameError, GREETING, Item, Lane, MAX_PAYLOAD, OUT_OF_PLACE};
 use crate::trunk::{Ends, Target, TrunkId};
@@ -49,7 +50,8 @@ impl From<Refusal> for Fault {
 #[derive(Debug, Default)]
 pub(super) struct Connection {
     pub(super) stage: Stage,
-    pub(super) is_for_messages: bool,
+    pub(super) lane: Lane,
+    pub(super) calls: Calls,
     pub(super) ends: Ends,
     /// What this end has dialed.
     pub(super) target: Option<Target>,
@@ -59,7 +61,7 @@ pub(super) struct Connection {
     pub(super) twin: Option<TrunkId>,
     pub(super) created: u64,
     pub(super) heard: u64,
-    /// When a core last had a link on it.
+    /// When a core last had a link or a call on it.
     pub(super) used: u64,
     /// When the unanswered heartbeat was sent.
     pub(super) asked: Option<u64>,
@@ -75,10 +77,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn dialing(target: Target, twin: Option<TrunkId>, now: u64) -> Connection {
+    pub(super) fn dialing(target: Target, lane: Lane, twin: Option<TrunkId>, now: u64) -> Connection {
         let ends = Ends { peer_ip: target.ip.clone(), ..Ends::default() };
-        let (target, is_for_messages) = (Some(target), twin.is_some());
-        Connection { target, twin, is_for_messages, ..Connection::new(ends, frame::knock(), now) }
+        Connection { target: Some(target), twin, lane, ..Connection::new(ends, frame::knock(), now) }
     }
 
     pub(super) fn accepted(peer_ip: &str, local_ip: &str, now: u64) -> Connection {
@@ -92,17 +93,19 @@ impl Connection {
         Connection { ends, unframed, guard, created: now, heard: now, used: now, ..Connection::default() }
     }
 
-    pub(super) fn lane(&self) -> Lane {
-        if self.is_for_messages { Lane::Messages } else { Lane::Control }
-    }
-
     /// Whether the cores know of it.
     pub(super) fn is_trunk(&self) -> bool {
-        self.stage == Stage::Open && !self.is_for_messages
+        self.stage == Stage::Open && self.lane == Lane::Control
     }
 
     pub(super) fn is_own_trunk(&self) -> bool {
         self.is_trunk() && !self.ends.is_inbound
+    }
+
+    /// Whether only a ping would show the other end that this lane, which has no heartbeat, is alive.
+    pub(super) fn needs_keepalive(&self) -> bool {
+        self.backlog == 0
+            && (self.lane == Lane::Calls || self.lane == Lane::Messages && !self.ends.is_inbound)
     }
 
     /// The address of the other end, for the log.
@@ -117,10 +120,10 @@ impl Connection {
 
     /// The items of the next frame, if all of them are valid for a process of so many `cores`.
     pub(super) fn read(&mut self, settings: &Settings, cores: usize) -> Result<Option<Vec<Item>>, Fault> {
-        let terms = settings.terms(&self.ends);
+        let terms = settings.terms(&self.ends, self.lane);
         if self.stage == Stage::AwaitsGreeting {
             let Some(greeting) = self.input.get(..GREETING.len()) else { return Ok(None) };
-            if greeting[..4] != GREETING[..4] {
+            if greeting[..4] != GREETING[..4] || greeting[5] < self.lane as u8 {
                 return Err(Fault::Standard);
             }
             self.input.drain(..GREETING.len());
@@ -139,7 +142,7 @@ impl Connection {
             self.stream.extend_from_slice(frame::payload(&self.input[..len])?);
         }
         self.input.drain(..len);
-        let lane = (self.stage > Stage::AwaitsHello).then(|| self.lane());
+        let lane = (self.stage > Stage::AwaitsHello).then(|| self.lane);
         let items = frame::take_items(&mut self.stream, lane)?;
         if self.stage == Stage::AwaitsPing && !matches!(items.first(), None | Some(Item::Ping)) {
             return Err(OUT_OF_PLACE.into());
@@ -153,7 +156,9 @@ impl Connection {
         let is_here = |core: &u16| usize::from(*core) < cores;
         let has_right_cores = match item {
             Item::Hello { .. } if self.stage == Stage::AwaitsHello => true,
-            Item::Ping if *is_inbound => true,
+            Item::Ping if *is_inbound || self.lane == Lane::Calls => true,
+            Item::Request { .. } if *is_inbound => true,
+            Item::Reply { .. } if !is_inbound => true,
             Item::Pong(pulses) if !is_inbound => pulses.len() == members.len(),
             Item::Message(message) if *is_inbound => {
                 usize::from(message.sender()) < members.len() && message.shard_core().iter().all(is_here)
@@ -171,17 +176,17 @@ impl Connection {
         if has_right_cores { Ok(()) } else { Err(FrameError::Malformed("an item names the wrong cores")) }
     }
 
-    /// Whether a dialer may say hello now.
+    /// Whether a dialer may say hello now. Only that tells the acceptor to prove the keys for calls.
     pub(super) fn has_passed_guard(&self, settings: &Settings) -> bool {
         self.stage == Stage::AwaitsGuard
             && self.guard.is_challenged()
-            && self.guard.admits(&settings.terms(&self.ends))
+            && (self.lane == Lane::Calls || self.guard.admits(&settings.terms(&self.ends, self.lane)))
     }
 
     /// Judges the peer by new secrets.
     pub(super) fn review(&mut self, settings: &Settings) -> Result<(), Refusal> {
         if self.stage >= Stage::AwaitsGuard {
-            let terms = settings.terms(&self.ends);
+            let terms = settings.terms(&self.ends, self.lane);
             self.guard.review(&terms)?;
             self.unframed.extend(self.guard.due(&terms));
         }
@@ -197,7 +202,11 @@ impl Connection {
 
     pub(super) fn send(&mut self, item: Bytes) {
         self.backlog += item.len();
-        self.queue.push_back(item);
+        self.queue.extend((!item.is_empty()).then_some(item));
+    }
+
+    pub(super) fn queued_parts(&self) -> usize {
+        self.queue.len()
     }
 
     /// Drops the items that have not begun to leave. Returns whether there were any.
@@ -209,7 +218,8 @@ impl Connection {
     }
 
     fn seal(&mut self, frame: &[u8], settings: &Settings) {
-        self.unframed.extend(self.guard.prove(frame, &settings.terms(&self.ends)).unwrap_or_default());
+        self.unframed
+            .extend(self.guard.prove(frame, &settings.terms(&self.ends, self.lane)).unwrap_or_default());
         self.unframed.extend_from_slice(frame);
     }
 

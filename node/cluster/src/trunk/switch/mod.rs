@@ -5,6 +5,7 @@
 //!
 //! The switch knows nothing of roles, slots or failures. It never answers a ping for a core.
 
+mod calls;
 mod connection;
 mod dialer;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use base::NodeId;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 
+pub use self::calls::{Caller, Failure};
 use self::connection::{Connection, Fault, Stage};
 use self::dialer::Dialer;
 use super::frame::{self, Item, Lane};
@@ -40,17 +42,24 @@ pub struct Settings {
     pub(crate) sendbuf_limit: usize,
     pub(crate) secrets: Vec<Key>,
     pub(crate) needs_proof: bool,
+    /// The same two for the lane of calls.
+    pub(crate) call_keys: Vec<Key>,
+    pub(crate) calls_need_proof: bool,
     pub(crate) random: fn() -> u64,
 }
 
 impl Settings {
-    fn terms(&self, ends: &Ends) -> Terms<'_> {
+    fn terms(&self, ends: &Ends, lane: Lane) -> Terms<'_> {
+        let (keys, needs_proof) = match lane {
+            Lane::Calls => (&self.call_keys, self.calls_need_proof),
+            Lane::Control | Lane::Messages => (&self.secrets, self.needs_proof),
+        };
         Terms {
             is_dialer: !ends.is_inbound,
-            needs_proof: self.needs_proof,
+            needs_proof,
             wants_proof: true,
-            accepted: &self.secrets,
-            offered: &self.secrets,
+            accepted: keys,
+            offered: keys,
             invitation: None,
             random: self.random,
         }
@@ -72,6 +81,10 @@ pub enum Action {
     Tell(Vec<u16>, Notice),
     /// Pass a message of this node to the cores that have subscribers: see [`crate::Cluster::accept_message`].
     Deliver(NodeId, Message),
+    /// Pass a request to this core, and call [`Switch::reply`] once for it.
+    Serve(u16, Caller, Bytes),
+    /// End the call of [`Switch::ask`] that has this number.
+    Answer(u64, Result<Bytes, Failure>),
     /// Write a log line.
     Log(Level, String),
 }
@@ -143,7 +156,7 @@ impl Switch {
 
     /// Whether a connection has only published messages, so that the driver may put off reading it.
     pub fn carries_messages(&self, id: TrunkId) -> bool {
-        self.connections.get(&id).is_some_and(|c| c.is_for_messages && c.stage == Stage::Open)
+        self.connections.get(&id).is_some_and(|c| c.lane == Lane::Messages && c.stage == Stage::Open)
     }
 
     fn select(&self, wanted: impl Fn(&Connection) -> bool) -> Vec<TrunkId> {
@@ -229,7 +242,7 @@ impl Switch {
         }
         let period = self.settings.period();
         for target in self.dialer.take_due(period, now) {
-            self.dial(target, None, now);
+            self.dial(target, Lane::Control, None, now);
         }
         if now < self.next_beat {
             return;
@@ -244,7 +257,7 @@ impl Switch {
             if connection.is_own_trunk() && connection.asked.is_none() {
                 connection.asked = Some(now);
                 connection.send(frame::ping().into());
-            } else if connection.is_for_messages && !connection.ends.is_inbound && connection.backlog == 0 {
+            } else if connection.needs_keepalive() {
                 connection.send(frame::ping().into());
             }
         }
@@ -259,9 +272,11 @@ impl Switch {
             self.dialer.forget(self.connections[&id].ends.process);
             self.close(id, now);
         }
+        self.select(|c| c.has_no_more_calls(now)).into_iter().for_each(|id| self.close(id, now));
         // The connection may be dead while the process is not.
         let is_stale = |c: &Connection| match c.stage {
             Stage::Open if c.ends.is_inbound => now > c.heard + kept,
+            Stage::Open if c.lane == Lane::Calls => now > c.heard + timeout.max(3 * PERIOD_MS.1),
             Stage::Open => c.asked.is_some_and(|asked| now > asked.max(c.heard) + timeout / 2),
             _ => true,
         };
@@ -273,8 +288,10 @@ impl Switch {
     /// Applies `cluster-link-sendbuf-limit`. The trunk stays open, or a flood of messages would cost votes.
     fn limit_backlogs(&mut self, now: u64) {
         let limit = self.settings.sendbuf_limit;
-        let full =
-            self.connections.values_mut().filter(|c| c.is_for_messages && (1..c.backlog).contains(&limit));
+        let full = self
+            .connections
+            .values_mut()
+            .filter(|c| c.lane == Lane::Messages && (1..c.backlog).contains(&limit));
         for peer in Vec::from_iter(full.filter_map(|lane| lane.drop_backlog().then(|| lane.peer()))) {
             let why = "due to exceeding send buffer memory limit";
             self.warn(format!("Dropping Pub/Sub messages for the process at {peer} {why}."), now);
@@ -288,8 +305,8 @@ impl Switch {
         TrunkId(self.last_id)
     }
 
-    fn dial(&mut self, target: Target, twin: Option<TrunkId>, now: u64) -> TrunkId {
-        let id = self.add(Connection::dialing(target.clone(), twin, now));
+    fn dial(&mut self, target: Target, lane: Lane, twin: Option<TrunkId>, now: u64) -> TrunkId {
+        let id = self.add(Connection::dialing(target.clone(), lane, twin, now));
         self.actions.push_back(Action::Connect(id, target));
         id
     }
@@ -329,7 +346,7 @@ impl Switch {
 
     /// The node for which the dialer is trying this connection.
     fn attempt(&self, id: TrunkId) -> Option<Target> {
-        self.connections.get(&id).filter(|c| c.stage < Stage::Open && !c.is_for_messages)?.target.clone()
+        self.connections.get(&id).filter(|c| c.stage < Stage::Open && c.lane == Lane::Control)?.target.clone()
     }
 
     fn lose(&mut self, id: TrunkId, why: &str, now: u64) {
@@ -337,13 +354,14 @@ impl Switch {
         if connection.twin.is_some() {
             let text = format!("Lost the cluster link to the process at {}: {why}.", connection.peer());
             self.actions.push_back(Action::Log(Level::Notice, text));
-        } else if connection.stage > Stage::AwaitsGreeting {
+        } else if (Stage::AwaitsGuard..Stage::Open).contains(&connection.stage) {
             self.miss(id, Miss::Guarded, now);
         }
         self.close(id, now);
     }
 
     fn miss(&mut self, id: TrunkId, miss: Miss, now: u64) {
+        self.fail_calls(id, miss.into());
         let Some(target) = self.attempt(id) else { return };
         let targets = match self.dialer.home(target.id) {
             Some(_) if miss == Miss::Guarded => self.dialer.companions(&target),
@@ -359,6 +377,7 @@ impl Switch {
         if let Some(target) = self.attempt(id) {
             self.dialer.end_attempt(&target, now);
         }
+        self.fail_calls(id, Failure::Lost);
         let Some(connection) = self.connections.remove(&id) else { return };
         self.actions.push_back(Action::Close(id));
         if connection.is_trunk() {
@@ -373,6 +392,14 @@ impl Switch {
         let ip = self.connections[&id].ends.peer_ip.clone();
         match fault {
             Fault::Standard => self.miss(id, Miss::Standard, now),
+            Fault::Refused(_) if self.connections[&id].lane == Lane::Calls => {
+                let rule = "All processes need the same cluster-secret, masterauth or requirepass";
+                self.warn(
+                    format!("Refused to share searches and indexes with the process at {ip}. {rule}."),
+                    now,
+                );
+                self.miss(id, Miss::Guarded, now);
+            }
             Fault::Refused(refusal) => {
                 self.actions.push_back(Action::Tell(vec![0], Notice::Refused(ip, refusal)));
                 self.miss(id, Miss::Guarded, now);
@@ -395,7 +422,7 @@ impl Switch {
         while let Some(connection) = self.connections.get_mut(&id) {
             if connection.has_passed_guard(&self.settings) {
                 let hello =
-                    frame::hello(connection.lane(), self.process, &connection.ends.peer_ip, &self.members);
+                    frame::hello(connection.lane, self.process, &connection.ends.peer_ip, &self.members);
                 connection.send_first(&hello, &self.settings);
                 connection.stage = Stage::AwaitsHello;
             }
@@ -415,12 +442,17 @@ impl Switch {
                 if let Some(target) = connection.target.clone() {
                     return self.open_dialed(id, target, now);
                 }
-                (connection.is_for_messages, connection.dialed) = (lane == Lane::Messages, dialed);
+                (connection.lane, connection.dialed) = (lane, dialed);
+                if lane == Lane::Calls
+                    && let Err(refusal) = connection.review(&self.settings)
+                {
+                    return self.reject(id, refusal.into(), now);
+                }
                 connection.send_first(&frame::hello(lane, self.process, "", &self.members), &self.settings);
                 connection.stage = Stage::AwaitsPing;
             }
             Item::Ping if connection.stage == Stage::AwaitsPing => self.open_accepted(id, now),
-            Item::Ping if connection.is_for_messages => {}
+            Item::Ping if connection.lane != Lane::Control => {}
             Item::Ping => _ = self.askers.insert(id),
             Item::Pong(pulses) => {
                 let (Some(asked), Some(lane)) = (connection.asked.take(), connection.twin) else { return };
@@ -431,6 +463,8 @@ impl Switch {
                 let notice = Notice::Packet { link: LinkId::of_seat(id, from), first: to[0], bytes };
                 self.actions.push_back(Action::Tell(to, notice));
             }
+            Item::Request { number, to, body } => self.handle_request(id, number, to, body),
+            Item::Reply { number, outcome } => self.handle_reply(id, number, outcome),
             Item::Message(message) => {
                 let sender = connection.ends.members[usize::from(message.sender())];
                 self.actions.push_back(Action::Deliver(sender, message));
@@ -446,7 +480,8 @@ impl Switch {
             return self.close(id, now);
         }
         let twin = match connection.twin {
-            Some(trunk) if self.connections[&trunk].ends.process == ends.process => trunk,
+            Some(trunk) if self.connections[&trunk].ends.process == ends.process => Some(trunk),
+            None if connection.lane == Lane::Calls => None,
             None if self.own_trunk(ends.process, &target.ip).is_none() => {
                 probe::mark(Mark::TrunkIsOpened);
                 self.dialer.end_attempt(&target, now);
@@ -457,12 +492,12 @@ impl Switch {
                 );
                 self.actions.push_back(Action::Log(Level::Notice, text));
                 self.tell_all(Notice::Opened(id, ends));
-                self.dial(target, Some(id), now)
+                Some(self.dial(target, Lane::Messages, Some(id), now))
             }
             _ => return self.close(id, now),
         };
         let connection = self.connections.get_mut(&id).expect("it is still open");
-        (connection.stage, connection.twin, connection.used) = (Stage::Open, Some(twin), now);
+        (connection.stage, connection.twin, connection.used) = (Stage::Open, twin, now);
         connection.send_first(&frame::ping(), &self.settings);
     }
 
@@ -470,7 +505,8 @@ impl Switch {
         let new = &self.connections[&id];
         // Nothing that was sent on an earlier connection may arrive after what is sent on this one.
         let is_superseded = |old: &Connection| match old.ends.process == new.ends.process {
-            true => old.ends.is_inbound && old.lane() == new.lane() && old.dialed == new.dialed,
+            _ if new.lane == Lane::Calls => false,
+            true => old.ends.is_inbound && old.lane == new.lane && old.dialed == new.dialed,
             false => old.ends.is_inbound && old.ends.members[0] == new.ends.members[0],
         };
         let superseded = self.select(|old| old.stage == Stage::Open && is_superseded(old));

@@ -191,3 +191,66 @@ fn a_lost_process_is_dialed_by_one_loop_that_slows_down() {
     assert_eq!([within(0..200), within(10_000..20_000), within(23_000..30_000)], [3, 10, 0]);
     assert!(attempts.windows(2).all(|pair| pair[0].1 != pair[1].1), "a stuck core must not block the way");
 }
+
+impl Pair {
+    fn ask(&mut self, number: u64, body: Bytes) {
+        self.dialer.ask(number, Target { ip: IP.into(), id: core(2, 5).my_id(), port: 17005 }, body, NOW);
+    }
+
+    /// Makes a call that the other end answers with its request.
+    fn echo(&mut self, body: &[u8]) -> Result<Bytes, Failure> {
+        self.ask(1, Bytes::copy_from_slice(body));
+        for _ in 0..2 {
+            for action in self.talk(NOW) {
+                match action {
+                    Action::Serve(5, caller, body) => self.acceptor.reply(caller, Ok(body)),
+                    Action::Answer(1, outcome) => return outcome,
+                    _ => {}
+                }
+            }
+        }
+        panic!("no answer")
+    }
+}
+
+#[test]
+fn a_call_needs_a_common_password_although_the_bus_is_open() {
+    let with = |passwords: &[&str]| Settings {
+        call_keys: passwords.iter().map(|password| Key::of(password)).collect(),
+        calls_need_proof: !passwords.is_empty(),
+        ..settings(&[], false)
+    };
+    let (none, old, new, both) = (with(&[]), with(&["old"]), with(&["new"]), with(&["old", "new"]));
+    for (one, other, admits) in
+        [(&none, &none, true), (&none, &old, false), (&old, &new, false), (&new, &both, true)]
+    {
+        for mut pair in [Pair::with(one.clone(), other.clone()), Pair::with(other.clone(), one.clone())] {
+            for body in [&[7; 70_000][..], &[]] {
+                assert_eq!(pair.echo(body), if admits { Ok(body.into()) } else { Err(Failure::Refused) });
+            }
+            pair.acceptor.configure(with(&["other"]), NOW);
+            assert!(pair.echo(b"").is_err() && pair.passes_a_vote());
+        }
+    }
+}
+
+#[test]
+fn calls_are_bounded_and_end_without_the_trunk() {
+    let (mut pair, lane) = (Pair::open(), TrunkId(3));
+    assert!(pair.echo(b"").is_ok());
+    pair.ask(2, vec![0; calls::FULL_BYTES].into());
+    pair.ask(3, Bytes::new());
+    assert_eq!(pair.dialer.senders(), [lane]);
+    pair.dialer.closed(lane, NOW);
+    let ends = [
+        Action::Answer(3, Err(Failure::Overloaded)),
+        Action::Answer(2, Err(Failure::Lost)),
+        Action::Close(lane),
+    ];
+    assert_eq!(actions(&mut pair.dialer), ends);
+    assert!(pair.passes_a_vote());
+    pair.ask(4, Bytes::new());
+    pair.dialer.connected(TrunkId(4), IP);
+    pair.dialer.handle_data(TrunkId(4), b"RMtk\0\x01", NOW);
+    assert!(actions(&mut pair.dialer).contains(&Action::Answer(4, Err(Failure::Unsupported))));
+}

@@ -1,5 +1,5 @@
-//! The queues between the cores and the bus thread. Published messages have their own in both directions, so a flood of
-//! them is never ahead of a vote.
+//! The queues between the cores and the bus thread. Published messages and calls have their own in both directions, so a
+//! flood of them is never ahead of a vote.
 //!
 //! Whatever is in a queue counts as memory that all cores share.
 
@@ -10,10 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 
 use base::NodeId;
-use cluster::trunk::{Message, Notice, Order, Settings};
+use bytes::Bytes;
+use cluster::trunk::{Caller, Failure, Message, Notice, Order, Settings, Target};
 use runtime::allocator;
 use tls::session::TlsSession;
 
+use super::calls::OpenCalls;
 use crate::cluster_node::bus::Dialing;
 
 /// The most entries that are taken at a time.
@@ -28,12 +30,16 @@ pub(super) enum Request {
     /// What follows from this version of the configuration.
     Configure(u64, Box<(Settings, Dialing)>),
     Adopt(OwnedFd, Option<Box<TlsSession>>),
+    Ask(u64, Target, Bytes),
+    Reply(Caller, Result<Bytes, Failure>),
 }
 
 /// All queues.
 pub struct Mail {
     pub(super) requests: Queue<Request>,
     pub(super) published: Queue<Request>,
+    pub(super) calls: Queue<Request>,
+    pub(super) open_calls: OpenCalls,
     inboxes: Vec<Inbox>,
 }
 
@@ -41,13 +47,22 @@ pub struct Mail {
 pub(super) struct Inbox {
     pub(super) notices: Queue<Arc<Notice>>,
     pub(super) messages: Queue<Arc<Delivery>>,
+    pub(super) calls: Queue<(Caller, Bytes)>,
 }
 
 impl Mail {
     /// The queues of a process with so many cores.
     pub fn new(cores: usize) -> Mail {
-        let inboxes = (0..cores).map(|_| Inbox { notices: Queue::new(), messages: Queue::new() }).collect();
-        Mail { requests: Queue::new(), published: Queue::new(), inboxes }
+        let inboxes = (0..cores)
+            .map(|_| Inbox { notices: Queue::new(), messages: Queue::new(), calls: Queue::new() })
+            .collect();
+        Mail {
+            requests: Queue::new(),
+            published: Queue::new(),
+            calls: Queue::new(),
+            open_calls: OpenCalls::default(),
+            inboxes,
+        }
     }
 
     pub(super) fn inbox(&self, core: u16) -> &Inbox {
@@ -57,6 +72,11 @@ impl Mail {
     pub(super) fn request(&self, make: impl FnOnce() -> Request) {
         allocator::shared(|| self.requests.push(make(), 0));
         self.requests.wake();
+    }
+
+    pub(super) fn call(&self, make: impl FnOnce() -> Request) {
+        allocator::shared(|| self.calls.push(make(), 0));
+        self.calls.wake();
     }
 
     /// Passes an order of `core` to the switch.

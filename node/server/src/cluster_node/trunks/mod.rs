@@ -3,8 +3,10 @@
 //!
 //! - `thread`: that thread, with the switch and the sockets.
 //! - `mail`: the queues between it and the cores.
+//! - `calls`: requests to other processes, and their replies.
 //! - This file: a core's side.
 
+mod calls;
 mod mail;
 mod thread;
 
@@ -14,11 +16,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use cluster::access::Restriction;
+pub use cluster::trunk::Failure;
 use futures_lite::future;
 use runtime::executor;
 use runtime::log::warning;
 use tls::channel::Channel;
 
+pub use self::calls::{Responder, Service, ask};
 pub use self::mail::Mail;
 use self::mail::{Delivery, Request};
 pub use self::thread::start;
@@ -33,11 +37,13 @@ pub fn attach(core: &Rc<RefCell<Core>>) {
     borrowed.cluster.use_trunks(borrowed.env.index());
     borrowed.update_cluster_facts();
     executor::spawn_local(receive(core.clone()));
+    executor::spawn_local(calls::receive(core.clone()));
 }
 
-/// Tells the bus thread of a new configuration, or of new TLS files.
+/// Tells the bus thread of a new configuration, new users, or new TLS files.
 pub fn configure(core: &mut Core) {
-    let version = (core.env.config_version(), core.tls.known_files());
+    let (config, users) = core.node.policy_versions.unwrap_or_default();
+    let version = (config + users, core.tls.known_files());
     if core.node.switch_version.replace(version) != Some(version) {
         let dialing = || Dialing::new(&core.env, &core.node.bus, core.tls.to_nodes());
         let setup = || Box::new((core.cluster.switch_settings(), dialing()));

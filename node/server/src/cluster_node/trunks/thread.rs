@@ -13,7 +13,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use base::NodeId;
-use cluster::trunk::{Action, Notice, Switch, Target, TrunkId};
+use cluster::trunk::{Action, Failure, Notice, Switch, Target, TrunkId};
 use futures_lite::future;
 use runtime::allocator;
 use runtime::executor::{self, Stream};
@@ -152,12 +152,14 @@ async fn serve(process: Arc<Process>, mail: Arc<Mail>, ids: Vec<NodeId>, subscri
             .pop()
             .into_iter()
             .chain(mail.published.pop())
+            .chain(mail.calls.pop())
             .for_each(|request| driver.handle(request));
         desk.switch.borrow_mut().tick(desk.now());
         driver.act();
         future::yield_now().await;
         let sleep = Duration::from_millis(desk.switch.borrow().next_deadline().saturating_sub(desk.now()));
-        let has_mail = future::or(mail.requests.filled(), mail.published.filled());
+        let has_mail =
+            future::or(mail.requests.filled(), future::or(mail.published.filled(), mail.calls.filled()));
         executor::with_timeout(sleep.min(LONGEST_SLEEP), future::or(desk.called.rung(), has_mail)).await;
     }
 }
@@ -174,6 +176,8 @@ impl Driver {
                 (self.config_version, self.dialing) = (version, dialing);
                 switch.configure(settings, now);
             }
+            Request::Ask(number, node, body) => switch.ask(number, node, body, now),
+            Request::Reply(caller, outcome) => switch.reply(caller, outcome),
             Request::Adopt(socket, session) => {
                 let stream = Stream::new(socket);
                 // If this fails, answers only leave later.
@@ -214,6 +218,15 @@ impl Driver {
                 }
                 Action::Tell(cores, notice) => self.tell(&cores, &Arc::new(notice)),
                 Action::Deliver(sender, message) => self.deliver(&Arc::new((sender, message))),
+                Action::Serve(core, caller, _) if desk.mail.inbox(core).calls.bytes() >= FULL_BYTES => {
+                    switch.reply(caller, Err(Failure::Overloaded))
+                }
+                Action::Serve(core, caller, body) => {
+                    let (queue, size) = (&desk.mail.inbox(core).calls, size_of::<Action>() + body.len());
+                    queue.push((caller, body), size);
+                    queue.wake();
+                }
+                Action::Answer(number, outcome) => desk.mail.open_calls.answer(number, outcome),
                 Action::Log(cluster::Level::Warning, text) => warning!("{text}"),
                 Action::Log(_, text) => notice!("{text}"),
             }
