@@ -1,6 +1,8 @@
 //! A JSON path is understood as in RFC 9535 or refused, but never misread.
 
-use kit::{Client, Value, ringmaster};
+use std::io::Write;
+
+use kit::{Client, Value, encode, ringmaster};
 
 /// A document, a path, and what JSON.DEL leaves, or `None` for a refusal.
 const CASES: &[(&str, &str, Option<&str>)] = &[
@@ -25,6 +27,13 @@ const CASES: &[(&str, &str, Option<&str>)] = &[
     ("[1]", "$[?false]", None),
     ("[[1,1]]", "$[?@[*]!=1]", None),
     ("[1]", " $[0]", None),
+    ("[[1]]", "$[?@[*]==1]", None),
+    ("[1,2]", "$[01]", None),
+    ("[1]", "$[:9007199254740992]", None),
+    (r#"{"a":1}"#, "$. a", None),
+    (r#"{"\t":1}"#, "$['\t']", None),
+    (r#"{"'":1}"#, r#"$["\'"]"#, None),
+    (r#"{"7":1}"#, "$.7", Some("{}")),
     ("[1]", "$[::-1]", None),
     ("[1]", "$[99999999999999999999:]", None),
     ("[1]", "$[?length(@)!=1]", None),
@@ -56,4 +65,18 @@ fn a_write_changes_what_the_path_means_also_in_the_log() {
     server.kill();
     server.restart(&[]).expect("it starts");
     assert_eq!(digest(server.connect_when_ok()), before);
+}
+
+#[test]
+fn a_logged_path_that_is_now_refused_keeps_its_meaning() {
+    let mut server = ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes", "--appendfsync", "always"]);
+    server.connect_when_ok().line(r#"JSON.SET d $ {"a":[1,2,3,4],"\t":1,"b":[[1],[1,1]]}"#);
+    server.kill();
+    let mut files = std::fs::read_dir(server.aof_folder()).unwrap().flatten().map(|file| file.path());
+    let log = files.find(|path| path.to_string_lossy().ends_with("incr.aof")).unwrap();
+    let commands = ["$. a[01]", "$.a[2:9007199254740992]", "$['\t']", "$.b[?@[*]==1]"]
+        .map(|path| encode(&["JSON.DEL", "d", path]));
+    std::fs::File::options().append(true).open(log).unwrap().write_all(&commands.concat()).unwrap();
+    server.restart(&[]).unwrap();
+    assert_eq!(server.connect_when_ok().line("JSON.GET d").text(), r#"{"a":[1,3],"b":[[1,1]]}"#);
 }

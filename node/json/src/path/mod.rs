@@ -26,10 +26,18 @@ pub struct Path {
     is_legacy: bool,
     /// See [`Path::parse_stored`].
     is_stored: bool,
-    /// A comparison with several values is no error.
-    is_lenient: bool,
     /// [`Path::parse_stored`] may make other steps of its text.
     differs: bool,
+}
+
+/// How the text of a path is read.
+#[derive(Clone, Copy, PartialEq)]
+enum Rules {
+    Strict,
+    /// The same meaning, but it takes some texts that RFC 9535 forbids.
+    Lenient,
+    /// See [`Path::parse_stored`].
+    Stored,
 }
 
 #[derive(Clone)]
@@ -37,6 +45,16 @@ struct Step {
     /// `..`: the selector applies to all values below too.
     is_recursive: bool,
     selector: Selector,
+}
+
+impl Step {
+    fn is_definite(&self) -> bool {
+        match &self.selector {
+            Selector::Names(names) => !self.is_recursive && names.len() == 1,
+            Selector::Indexes(indexes) => !self.is_recursive && indexes.len() == 1,
+            _ => false,
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -114,7 +132,7 @@ impl Path {
     /// # Errors
     /// It is malformed, too long or too deeply nested, or exceeds `budget`.
     pub fn parse(text: &[u8], budget: &Budget) -> Result<Path, Error> {
-        Path::read(text, false, budget)
+        Path::read(text, Rules::Strict, budget)
     }
 
     /// Parses a path from an AOF or a master. These do not tell their version, so their paths keep the meaning that they
@@ -123,7 +141,7 @@ impl Path {
     /// # Errors
     /// As for [`Path::parse`].
     pub fn parse_stored(text: &[u8], budget: &Budget) -> Result<Path, Error> {
-        Path::read(text, true, budget)
+        Path::read(text, Rules::Stored, budget)
     }
 
     /// Parses the path of an indexed field. It may come from a file, so nothing is refused that 0.2.0 accepted.
@@ -131,22 +149,21 @@ impl Path {
     /// # Errors
     /// As for [`Path::parse`].
     pub fn parse_indexed(text: &[u8], budget: &Budget) -> Result<Path, Error> {
-        Path::parse(text, budget)
-            .map(|path| Path { is_lenient: true, ..path })
-            .or_else(|_| Path::parse_stored(text, budget))
+        Path::read(text, Rules::Lenient, budget).or_else(|_| Path::parse_stored(text, budget))
     }
 
-    fn read(text: &[u8], is_stored: bool, budget: &Budget) -> Result<Path, Error> {
+    fn read(text: &[u8], rules: Rules, budget: &Budget) -> Result<Path, Error> {
+        let is_stored = rules == Rules::Stored;
         let after_root =
             text.strip_prefix(b"$").map(|rest| if is_stored { rest } else { rest.trim_ascii_start() });
         let is_legacy = text != b"$" && !matches!(after_root, Some([b'.' | b'[', ..]));
         let (steps, differs) = match str::from_utf8(text) {
             Ok("$" | ".") => (Vec::new(), false),
-            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, is_stored, budget)?,
+            Ok(text) if text.len() <= PATH_MAX => parse::steps(text, is_legacy, rules, budget)?,
             Ok(_) => return Err(Error("ERR the path is longer than 1MB".into())),
             Err(e) => return Err(Error(format!("ERR the path is not UTF-8: {e}"))),
         };
-        Ok(Path { steps, is_legacy, is_stored, is_lenient: is_stored, differs })
+        Ok(Path { steps, is_legacy, is_stored, differs })
     }
 
     /// Whether it has the older form, for which commands reply with one value and not with an array.
@@ -167,7 +184,7 @@ impl Path {
     /// The values that it finds in a document.
     ///
     /// # Errors
-    /// It visits far more values than the document has, exceeds `budget`, or compares something that is several values.
+    /// It visits far more values than the document has, or exceeds `budget`.
     pub fn select<'a>(&self, root: Value<'a>, budget: &Budget) -> Result<Matches<'a, ()>, Error> {
         select::all(self, root, budget).map(|(found, _)| found)
     }
@@ -186,11 +203,7 @@ impl Path {
 
     /// Whether it can find only one value.
     pub fn is_definite(&self) -> bool {
-        self.steps.iter().all(|step| match &step.selector {
-            Selector::Names(names) => !step.is_recursive && names.len() == 1,
-            Selector::Indexes(indexes) => !step.is_recursive && indexes.len() == 1,
-            _ => false,
-        })
+        self.steps.iter().all(Step::is_definite)
     }
 
     /// What would have to be added to a document in which it finds nothing.

@@ -10,7 +10,7 @@
 //!
 //! Strings and blanks are those of RFC 9535. A stored path has only the space, and escapes only its quote and the backslash.
 
-use super::{Comparison, Filter, Operand, Pattern, Selector, Step};
+use super::{Comparison, Filter, Operand, Pattern, Rules, Selector, Step};
 use crate::{Budget, Error, Node, number, quote};
 
 /// The most filters and parentheses that may be nested.
@@ -34,17 +34,18 @@ const COMPARISONS: [(&str, Comparison); 6] = [
     (">", Comparison::Greater),
 ];
 
-/// The steps, and whether they may depend on `is_stored`.
+/// The steps, and whether they may differ in a stored path.
 pub(super) fn steps(
     text: &str,
     is_legacy: bool,
-    is_stored: bool,
+    rules: Rules,
     budget: &Budget,
 ) -> Result<(Vec<Step>, bool), Error> {
     budget.grant_text(text.as_bytes());
     let rest = if is_legacy { text } else { &text[1..] };
     let differs = text.starts_with("$ ") || text.bytes().any(|byte| byte < b' ');
-    let mut parser = Parser { budget, text, rest, differs, nesting: 0, is_stored, filters: Vec::new() };
+    let mut parser =
+        Parser { budget, text, rest, differs, nesting: 0, rules, is_legacy, filters: Vec::new() };
     if is_legacy && text.trim_ascii_start().split(|c| parser.ends_name(c)).next() == Some("$") {
         parser.object("'$' at the start, and then '.' or '['")?;
     }
@@ -61,7 +62,8 @@ struct Parser<'a> {
     text: &'a str,
     rest: &'a str,
     nesting: usize,
-    is_stored: bool,
+    rules: Rules,
+    is_legacy: bool,
     differs: bool,
     /// For each filter that has not ended, whether it has a bare `@`.
     filters: Vec<bool>,
@@ -78,11 +80,20 @@ impl Parser<'_> {
 
     /// Refuses what could be misread, unless it was accepted once.
     fn object(&self, expected: &str) -> Result<(), Error> {
-        if self.is_stored { Ok(()) } else { Err(self.expected(expected)) }
+        if self.rules == Rules::Stored { Ok(()) } else { Err(self.expected(expected)) }
+    }
+
+    /// Refuses a spelling that RFC 9535 forbids. That has no say in the older form.
+    fn forbid(&self, is_forbidden: bool, expected: &str) -> Result<(), Error> {
+        if is_forbidden && self.rules == Rules::Strict && !self.is_legacy {
+            Err(self.expected(expected))
+        } else {
+            Ok(())
+        }
     }
 
     fn is_blank(&self, c: char) -> bool {
-        c == ' ' || matches!(c, '\t' | '\n' | '\r') && !self.is_stored
+        c == ' ' || matches!(c, '\t' | '\n' | '\r') && self.rules != Rules::Stored
     }
 
     fn ends_name(&self, c: char) -> bool {
@@ -102,6 +113,7 @@ impl Parser<'_> {
         while steps.len() <= STEPS_MAX {
             let is_recursive = self.take("..");
             let has_dot = is_recursive || self.take(".");
+            self.forbid(has_dot && self.rest.starts_with(|c| self.is_blank(c)), "no blank after a dot")?;
             let selector = match (self.take("["), has_dot) {
                 (true, _) => self.selector().and_then(|selector| self.need("]").map(|()| selector))?,
                 (false, true) => self.name()?,
@@ -137,18 +149,16 @@ impl Parser<'_> {
             return Ok(Selector::Filter { filter, tests_scalar });
         }
         if self.rest.starts_with(['"', '\'']) {
-            return self
-                .list(",", |parser| parser.string(false).map(|name| quote(&name)))
-                .map(Selector::Names);
+            return self.list(",", Parser::quoted_name).map(Selector::Names);
         }
-        let (before, start) = (self.rest, self.index());
+        let (before, start) = (self.rest, self.index()?);
         if !self.take(":") {
             self.rest = before;
             let index =
-                |parser: &mut Self| parser.index().ok_or_else(|| parser.expected("a name or an index"));
+                |parser: &mut Self| parser.index()?.ok_or_else(|| parser.expected("a name or an index"));
             return self.list(",", index).map(Selector::Indexes);
         }
-        let (end, step) = (self.index(), if self.take(":") { self.index() } else { None });
+        let (end, step) = (self.index()?, if self.take(":") { self.index()? } else { None });
         let step = usize::try_from(step.unwrap_or(1)).ok().filter(|step| *step > 0);
         Ok(Selector::Slice { start, end, step: step.ok_or_else(|| self.expected("a positive step"))? })
     }
@@ -165,11 +175,25 @@ impl Parser<'_> {
         Ok(items)
     }
 
-    fn index(&mut self) -> Option<i64> {
+    fn index(&mut self) -> Result<Option<i64>, Error> {
         self.take("");
         let (text, rest) =
             self.rest.split_at(self.rest.bytes().take_while(|c| matches!(c, b'-' | b'0'..=b'9')).count());
-        text.parse().ok().inspect(|_| self.rest = rest)
+        let Ok(index) = text.parse::<i64>() else { return Ok(None) };
+        self.forbid(
+            text != "0" && text.trim_start_matches('-').starts_with('0'),
+            "an index without a leading zero",
+        )?;
+        self.forbid(index.unsigned_abs() >= 1 << 53, "an index of at most 53 bits")?;
+        self.rest = rest;
+        Ok(Some(index))
+    }
+
+    fn quoted_name(&mut self) -> Result<String, Error> {
+        let (before, name) = (self.rest.trim_ascii_start(), self.string(false)?);
+        let written = &before[..before.len() - self.rest.len()];
+        self.forbid(written.contains(|c| c < ' '), "an escape for each control character in a name")?;
+        Ok(quote(&name))
     }
 
     /// In a pattern, a backslash protects only the quote and itself. Other escapes are those of the regular expression.
@@ -180,7 +204,11 @@ impl Parser<'_> {
             let next = self.rest.chars().next().ok_or_else(|| self.expected("the end of the string"))?;
             let (character, len) = match escape(self.rest) {
                 Some((character, len)) if [quote, "\\"].contains(&&self.rest[1..len]) => (character, len),
-                Some(decoded) if !is_pattern && !self.is_stored => {
+                Some(decoded) if !is_pattern && self.rules != Rules::Stored => {
+                    self.forbid(
+                        self.rest[1..].starts_with(['"', '\'']),
+                        "no backslash before the other kind of quote",
+                    )?;
                     self.differs = true;
                     decoded
                 }
@@ -219,17 +247,34 @@ impl Parser<'_> {
         let left = self.operand(false)?;
         if self.take("=~") {
             let right = self.operand(true)?;
+            self.check_compared([&left, &right])?;
             let pattern = if let Operand::Constant(node) = &right { node.value().as_str() } else { None };
             let compiled = pattern.map(|pattern| Pattern::compile(&pattern, self.budget)).transpose()?;
             self.budget.take(compiled.as_ref().map_or(0, Pattern::bytes))?;
             return Ok(Filter::Matches(left, right, compiled));
         }
         match COMPARISONS.iter().find(|(token, _)| self.take(token)) {
-            Some((_, comparison)) => Ok(Filter::Compare(left, *comparison, self.operand(false)?)),
+            Some((_, comparison)) => {
+                let right = self.operand(false)?;
+                self.check_compared([&left, &right])?;
+                Ok(Filter::Compare(left, *comparison, right))
+            }
             None if matches!(left, Operand::Constant(_)) => {
                 self.object("a comparison").map(|()| Filter::Exists(left))
             }
             None => Ok(Filter::Exists(left)),
+        }
+    }
+
+    /// Several values would count as none, which nobody means.
+    fn check_compared(&self, operands: [&Operand; 2]) -> Result<(), Error> {
+        let is_definite = |operand: &Operand| match operand {
+            Operand::Constant(_) => true,
+            Operand::Current(steps) | Operand::Root(steps) => steps.iter().all(Step::is_definite),
+        };
+        match self.rules != Rules::Strict || operands.into_iter().all(is_definite) {
+            true => Ok(()),
+            false => Err(self.expected("a comparison of paths that cannot match several values")),
         }
     }
 

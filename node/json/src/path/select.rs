@@ -76,7 +76,6 @@ pub(super) fn all<'a, P: Trail>(
         bytes_per_value: P::BYTES_PER_VALUE,
         root,
         visits_left: VISITS_BASE + VISITS_PER_BYTE * root.text_len(),
-        is_ambiguous: false,
         is_stored: path.is_stored,
         differs: path.differs,
     };
@@ -84,8 +83,6 @@ pub(super) fn all<'a, P: Trail>(
     budget.check()?;
     if walk.visits_left == 0 {
         Err(Error("ERR the path is too complex for this document".into()))
-    } else if walk.is_ambiguous && !path.is_lenient {
-        Err(Error("ERR an operand of a comparison in the path matches several values".into()))
     } else {
         Ok((found, walk.differs && !path.is_stored))
     }
@@ -100,8 +97,6 @@ struct Walk<'a, 'r> {
     bytes_per_value: usize,
     root: Value<'a>,
     visits_left: usize,
-    /// An operand of a comparison has found several values.
-    is_ambiguous: bool,
     is_stored: bool,
     /// The result may depend on `is_stored`.
     differs: bool,
@@ -294,7 +289,6 @@ impl<'a> Walk<'a, '_> {
             Operand::Current(steps) => self.select::<()>(steps, current),
             Operand::Root(steps) => self.select::<()>(steps, self.root),
         };
-        self.is_ambiguous |= found.len() > 1;
         if let [only] = &found[..] { Some(only.value) } else { None }
     }
 
