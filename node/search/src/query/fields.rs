@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use super::parse::{Parsed, Parser};
+use super::parse::{Parsed, Parser, unescape};
 use super::{Circle, Nearest, Node, Pattern, Target};
 use crate::document::is_on_earth;
 use crate::index::Probe;
@@ -154,28 +154,38 @@ impl Parser<'_> {
 
     /// Unlike Redis, this takes punctuation without a backslash as it is.
     fn tag(&mut self) -> Result<Bytes> {
-        if self.context.dialect > 1 && self.take(b"$") {
-            return self.parameter().map(Bytes::from);
+        if self.take(b"\"") {
+            return self.quoted(b'"').map(unescape);
         }
-        let is_quoted = self.take(b"\"");
-        let mut rest = if is_quoted { self.quoted(b'"')? } else { self.rest.trim_ascii_start() };
+        self.rest = self.rest.trim_ascii_start();
         // Spaces at the end do not count.
-        let (mut tag, mut kept) = (Bytes::new(), 0);
+        let (mut tag, mut kept, start) = (Bytes::new(), 0, self.rest.len());
         loop {
-            let (byte, counts, after) = match rest {
+            let is_first = self.rest.len() == start;
+            let (byte, counts, after) = match self.rest {
+                [b'$', after @ ..]
+                    if is_first && self.context.dialect > 1
+                        || (is_first || tag.len() > kept) && self.names_parameter(after) =>
+                {
+                    self.rest = after;
+                    tag.extend(unescape(self.parameter()?));
+                    kept = tag.len();
+                    continue;
+                }
                 [b'\\', byte, after @ ..] => (*byte, true, after),
-                [byte, after @ ..] if is_quoted => (*byte, true, after),
-                [] | [b'|' | b'{' | b'}' | b'*', ..] => break,
+                [] | [b'|' | b'{' | b'}' | b'*', ..] => {
+                    tag.truncate(kept);
+                    return if is_first { Err(self.syntax_error()) } else { Ok(tag) };
+                }
                 [byte, after @ ..] => (*byte, !byte.is_ascii_whitespace(), after),
             };
             tag.extend((counts || tag.len() == kept).then_some(byte));
-            (kept, rest) = (if counts { tag.len() } else { kept }, after);
+            (kept, self.rest) = (if counts { tag.len() } else { kept }, after);
         }
-        tag.truncate(kept);
-        if !is_quoted {
-            self.rest = rest;
-        }
-        if tag.is_empty() && !is_quoted { Err(self.syntax_error()) } else { Ok(tag) }
+    }
+
+    fn names_parameter(&self, mut text: &[u8]) -> bool {
+        self.context.parameters.contains_key(&text::take_word(&mut text)[..])
     }
 
     /// Adds the vector in the next parameter; `None` if the field has no vectors.

@@ -96,6 +96,19 @@ fn joined(mut nodes: Vec<Node>, join: fn(Vec<Node>) -> Node) -> Option<Node> {
     if nodes.len() > 1 { Some(join(nodes)) } else { nodes.pop() }
 }
 
+/// The text of a parameter or a quoted tag. As in Redis, a backslash protects only punctuation and blanks there.
+pub(super) fn unescape(mut text: &[u8]) -> Bytes {
+    let mut plain = Bytes::new();
+    while let Some(byte) = text.split_off_first() {
+        let protects = *byte == b'\\'
+            && text
+                .first()
+                .is_some_and(|next| next.is_ascii_punctuation() || matches!(next, b' ' | b'\t'..=b'\r'));
+        plain.extend(if protects { text.split_off_first() } else { Some(byte) }.copied());
+    }
+    plain
+}
+
 impl<'a> Parser<'a> {
     pub(super) fn syntax_error(&self) -> Error {
         error!(
@@ -305,7 +318,7 @@ impl<'a> Parser<'a> {
     /// A word or a parameter, in small letters.
     fn word_text(&mut self) -> Result<Bytes> {
         match self.number_len() {
-            0 if self.take_here(b'$') => self.parameter().map(text::fold),
+            0 if self.take_here(b'$') => self.parameter().map(|value| text::fold(&unescape(value))),
             0 => self.name().map(|word| text::fold(&word)),
             len => Ok(self.rest.split_off(..len).unwrap_or_default().into()),
         }
