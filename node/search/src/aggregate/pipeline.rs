@@ -2,9 +2,10 @@
 
 use std::cmp::Ordering;
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use json::Budget;
+use smallvec::SmallVec;
 
 use super::reduce::{Accumulator, Reducer};
 use super::{Stage, value_of};
@@ -20,6 +21,9 @@ const SORTED_BY_DEFAULT: usize = 10;
 #[derive(Default)]
 struct Held {
     groups: BTreeMap<Vec<Scalar>, Vec<Accumulator>>,
+    sorted: BTreeSet<Ranked>,
+    /// How many of these LIMIT has skipped.
+    skipped: usize,
     rows: Vec<Row>,
     /// The number of rows that it has got.
     seen: u64,
@@ -30,9 +34,10 @@ struct Held {
 pub(crate) struct Pipeline {
     /// The state of each step, and last the rows of the reply.
     held: Vec<Held>,
-    /// The rows for the step at the index `first`. The steps before it have passed on all that they had.
+    /// The rows for the first step.
     pub(crate) waiting: VecDeque<Row>,
-    first: usize,
+    /// The number of steps that have passed on all that they had.
+    ended: usize,
     /// The memory of all rows as they were loaded. What the steps have added earns no further budget.
     loaded_bytes: usize,
     budget: Budget,
@@ -40,15 +45,61 @@ pub(crate) struct Pipeline {
     total: Option<u64>,
 }
 
-/// Keeps the first `count` rows in the order of `keys`.
-fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize) {
-    held.rows.sort_by(|one, other| {
+/// A row in the order of SORTBY.
+struct Ranked {
+    row: Row,
+    /// For each key, where the row has it, and whether it descends.
+    keys: SmallVec<[(u32, bool); 2]>,
+    /// Equal rows stay in the order in which they came.
+    number: u64,
+}
+
+impl Ranked {
+    fn value(&self, at: u32) -> &Scalar {
+        self.row.get(at as usize).map_or(&Scalar::Null, |(_, value)| value)
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<Ranked>() + size_of_val(&self.keys[..]) + row_bytes(&self.row)
+    }
+}
+
+impl Ord for Ranked {
+    fn cmp(&self, other: &Ranked) -> Ordering {
+        let pairs = self.keys.iter().zip(&other.keys);
         let mut orders =
-            keys.iter().map(|(name, descends)| value_of(one, name).order(value_of(other, name), *descends));
-        orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
-    });
-    held.rows.truncate(count);
-    held.bytes = held.rows.iter().map(row_bytes).sum();
+            pairs.map(|((own, descends), (at, _))| self.value(*own).order(other.value(*at), *descends));
+        orders.find(|order| order.is_ne()).unwrap_or(self.number.cmp(&other.number))
+    }
+}
+
+impl PartialOrd for Ranked {
+    fn partial_cmp(&self, other: &Ranked) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Ranked {
+    fn eq(&self, other: &Ranked) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Ranked {}
+
+/// Keeps a row as long as it is among the first `count` in the order of `keys`.
+fn arrange(held: &mut Held, keys: &[(Bytes, bool)], count: usize, row: Row) {
+    let place = |name| row.iter().position(|(own, _)| own == name).unwrap_or(row.len()) as u32;
+    let keys = keys.iter().map(|(name, descends)| (place(name), *descends)).collect();
+    let new = Ranked { row, keys, number: held.seen };
+    if held.sorted.len() == count {
+        if held.sorted.last().is_none_or(|last| *last < new) {
+            return;
+        }
+        held.bytes -= held.sorted.pop_last().map_or(0, |last| last.bytes());
+    }
+    held.bytes += new.bytes();
+    held.sorted.insert(new);
 }
 
 /// Adds a row to its group. A row with a list is in the group of each element.
@@ -101,7 +152,7 @@ impl Pipeline {
     pub(crate) fn new(stages: &[Stage]) -> Pipeline {
         let held = (0..=stages.len()).map(|_| Held::default()).collect();
         let budget = Budget::for_running();
-        Pipeline { held, waiting: VecDeque::new(), first: 0, loaded_bytes: 0, budget, total: None }
+        Pipeline { held, waiting: VecDeque::new(), ended: 0, loaded_bytes: 0, budget, total: None }
     }
 
     /// Passes on a waiting row, and further ones as long as `goes_on` says so. If it `has_all` rows, the steps then pass on
@@ -114,23 +165,27 @@ impl Pipeline {
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<bool> {
         loop {
-            match self.waiting.pop_front() {
-                Some(row) => self.push(request, stages, row)?,
-                None if has_all && self.first < stages.len() => self.end_step(&stages[self.first]),
-                None => return Ok(has_all),
+            if let Some(row) = self.waiting.pop_front() {
+                self.push(request, stages, 0, row)?;
+            } else if !has_all || self.ended == stages.len() {
+                return Ok(has_all);
+            } else if !self.pass_on(request, stages)? {
+                self.ended += 1;
+                continue;
             }
-            if !self.waiting.is_empty() && !goes_on() {
+            if !goes_on() {
                 return Ok(false);
             }
         }
     }
 
-    fn push(&mut self, request: &Request, stages: &[Stage], mut row: Row) -> Result<()> {
+    /// Gives a row to the step at `first`.
+    fn push(&mut self, request: &Request, stages: &[Stage], first: usize, mut row: Row) -> Result<()> {
         self.budget.next_row();
         let (budget, bytes) = (&self.budget, row_bytes(&row));
-        self.loaded_bytes += if self.first == 0 { bytes } else { 0 };
+        self.loaded_bytes += if first == 0 { bytes } else { 0 };
         budget.grant(bytes.min(self.loaded_bytes));
-        for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.held).skip(self.first) {
+        for (stage, held) in stages.iter().map(Some).chain([None]).zip(&mut self.held).skip(first) {
             held.seen += 1;
             match stage {
                 Some(Stage::Apply(expression, name)) => {
@@ -144,15 +199,12 @@ impl Pipeline {
                 Some(Stage::Filter(expression)) if expression.evaluate(&row, budget)?.is_true() => continue,
                 Some(Stage::Filter(_)) => {}
                 Some(Stage::Group(keys, reducers)) => group(held, keys, reducers, &row, budget)?,
-                Some(Stage::Arrange { .. }) | None => {
+                Some(Stage::Arrange { keys, offset, count }) => {
+                    arrange(held, keys, offset + count.unwrap_or(SORTED_BY_DEFAULT), row)
+                }
+                None => {
                     held.bytes += size_of::<Row>() + row_bytes(&row);
                     held.rows.push(row);
-                    if let Some(Stage::Arrange { keys, offset, count }) = stage
-                        && let kept = offset + count.unwrap_or(SORTED_BY_DEFAULT)
-                        && held.rows.len() >= 2 * kept.max(if held.bytes < 1 << 20 { 32 } else { 1 })
-                    {
-                        arrange(held, keys, kept);
-                    }
                 }
             }
             return request.check_bytes(held.bytes, held.bytes);
@@ -160,28 +212,32 @@ impl Pipeline {
         Ok(())
     }
 
-    /// After the last row of the step at `first`: what it has collected waits for the next one.
-    fn end_step(&mut self, stage: &Stage) {
-        let mut held = std::mem::take(&mut self.held[self.first]);
-        self.first += 1;
-        match stage {
+    /// The first step that has not ended passes on one row of what it has collected. Returns false if it has none.
+    fn pass_on(&mut self, request: &Request, stages: &[Stage]) -> Result<bool> {
+        let held = &mut self.held[self.ended];
+        let row = match &stages[self.ended] {
             Stage::Group(keys, reducers) => {
                 self.total = None;
-                self.waiting.extend(held.groups.into_iter().map(|(group, states)| {
+                held.groups.pop_first().map(|(group, states)| {
                     let reduced = reducers
                         .iter()
                         .zip(states)
                         .map(|(reducer, state)| (reducer.name.clone(), reducer.finish(state)));
                     keys.iter().cloned().zip(group).chain(reduced).collect()
-                }));
+                })
             }
-            Stage::Arrange { keys, offset, count } => {
+            Stage::Arrange { offset, .. } => {
                 self.total = Some(held.seen);
-                arrange(&mut held, keys, offset + count.unwrap_or(SORTED_BY_DEFAULT));
-                self.waiting.extend(held.rows.into_iter().skip(*offset));
+                let row = held.sorted.pop_first().map(|first| first.row);
+                if held.skipped < *offset {
+                    held.skipped += 1;
+                    return Ok(row.is_some());
+                }
+                row
             }
-            Stage::Apply(..) | Stage::Filter(_) => {}
-        }
+            Stage::Apply(..) | Stage::Filter(_) => None,
+        };
+        row.map_or(Ok(false), |row| self.push(request, stages, self.ended + 1, row).map(|()| true))
     }
 
     /// When the work is done: the number of rows before LIMIT, and those of the reply.
