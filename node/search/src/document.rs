@@ -54,11 +54,19 @@ pub(crate) enum Form {
     Folded,
     /// All values of a path as a JSON array (dialect 3).
     Array,
+    /// The same, but a single value stands alone. Redis shows a SORTABLE field that way.
+    ArrayIfSeveral,
 }
 
 /// Whether Redis takes these coordinates.
 pub(crate) fn is_on_earth(longitude: f64, latitude: f64) -> bool {
     longitude.abs() <= 180.0 && latitude.abs() <= LATITUDE_MAX
+}
+
+/// The longitude and the latitude in a text.
+pub(crate) fn parse_place(text: &[u8]) -> Option<(f64, f64)> {
+    let mut parts = text.splitn(2, |byte| b", ".contains(byte)).map(parse_float);
+    parts.next()?.zip(parts.next()?)
 }
 
 impl<'a> Document<'a> {
@@ -136,6 +144,14 @@ impl<'a> Document<'a> {
             .collect()
     }
 
+    /// What an index keeps of each field; `None` if its FILTER leaves the document out.
+    pub(crate) fn cells(&self, definition: &Definition, key: &[u8]) -> Result<Option<Vec<Cell>>> {
+        let is_admitted = definition.filter.as_ref().map_or(Ok(true), |filter| filter.admits(key, self))?;
+        is_admitted
+            .then(|| definition.fields.iter().map(|field| self.cell(definition, field)).collect())
+            .transpose()
+    }
+
     /// # Errors
     /// Why the value does not fit the field.
     pub(crate) fn cell(&self, definition: &Definition, field: &Field) -> Result<Cell> {
@@ -170,26 +186,29 @@ impl<'a> Document<'a> {
         let of_text = |text: &[u8]| match form {
             Form::Number => parse_float(text).map_or_else(|| Scalar::of_text(text), Scalar::Number),
             Form::Folded => Scalar::Text(text::fold(text)),
-            Form::Stored | Form::Array => Scalar::of_text(text),
+            Form::Stored | Form::Array | Form::ArrayIfSeveral => Scalar::of_text(text),
         };
+        let shows_all = matches!(form, Form::Array | Form::ArrayIfSeveral);
         let values = match self.content {
             Content::Hash(hash) => return self.with_field(hash, &source.identifier, of_text),
-            Content::Json(root) => {
-                self.select(root, source, if form == Form::Array { usize::MAX } else { 1 })?
-            }
+            Content::Json(root) => self.select(root, source, if shows_all { usize::MAX } else { 1 })?,
         };
-        Ok(values.first().map(|first| match (first.kind(), first.as_number().map(Number::as_f64)) {
-            _ if form == Form::Array => Scalar::of_text(format!(
-                "[{}]",
-                Vec::from_iter(values.iter().map(|value| value.text())).join(",")
-            )),
-            (json::Kind::Null, _) => Scalar::Null,
-            (json::Kind::Boolean, _) => (first.as_bool() == Some(true)).into(),
-            (json::Kind::String, _) => Scalar::of_text(&*first.as_str().unwrap_or_default()),
-            (_, Some(number)) if form == Form::Number => Scalar::Number(number),
-            (_, Some(_)) => Scalar::of_text(first.text().trim_end_matches(".0")),
-            (_, None) => Scalar::of_text(&*first.text()),
-        }))
+        let Some(&first) = values.first() else { return Ok(None) };
+        if !shows_all {
+            return Ok(Some(scalar_of(first, form)));
+        }
+        let text = match form == Form::ArrayIfSeveral && values.len() == 1 && !first.is_container() {
+            true if first.kind() == json::Kind::Boolean => Some(first.text().as_bytes().into()),
+            true => scalar_of(first, Form::Stored).text(),
+            false => Some(
+                format!("[{}]", Vec::from_iter(values.iter().map(|value| value.text())).join(","))
+                    .into_bytes()
+                    .into(),
+            ),
+        };
+        let element = if first.kind() == json::Kind::Array { first.child(0) } else { Some(first) };
+        let value = element.map_or(Scalar::Null, |element| scalar_of(element, Form::Number));
+        Ok(Some(text.map_or(Scalar::Null, |text| Scalar::Shown(Box::new((value, text))))))
     }
 
     /// Adds all fields of a hash, or the text of a JSON document under the name `$`.
@@ -220,6 +239,17 @@ fn vector_of(array: Value<'_>, options: &VectorOptions) -> Option<Vec<f64>> {
         .take(options.dimensions + 1)
         .collect::<Option<Vec<_>>>()
         .filter(|vector| vector.len() == options.dimensions)
+}
+
+fn scalar_of(value: Value<'_>, form: Form) -> Scalar {
+    match (value.kind(), value.as_number().map(Number::as_f64)) {
+        (json::Kind::Null, _) => Scalar::Null,
+        (json::Kind::Boolean, _) => (value.as_bool() == Some(true)).into(),
+        (json::Kind::String, _) => Scalar::of_text(&*value.as_str().unwrap_or_default()),
+        (_, Some(number)) if form == Form::Number => Scalar::Number(number),
+        (_, Some(_)) => Scalar::of_text(value.text().trim_end_matches(".0")),
+        (_, None) => Scalar::of_text(&*value.text()),
+    }
 }
 
 impl Cell {
@@ -275,9 +305,8 @@ impl Cell {
                 parse_float(value).ok_or_else(|| error!("Invalid numeric value: '{}'", shown(value)))?
             ]),
             Kind::Geo => {
-                let mut parts = value.splitn(2, |byte| b", ".contains(byte)).map(parse_float);
-                let place = parts.next().flatten().zip(parts.next().flatten());
-                let place = place.filter(|(longitude, latitude)| is_on_earth(*longitude, *latitude));
+                let place =
+                    parse_place(value).filter(|(longitude, latitude)| is_on_earth(*longitude, *latitude));
                 let (longitude, latitude) =
                     place.ok_or_else(|| error!("Invalid geo string: '{}'", shown(value)))?;
                 self.add_numbers(&[latitude, longitude]);

@@ -149,6 +149,7 @@ impl Summary {
             ("key_type", text(if definition.is_json { "JSON" } else { "HASH" })),
             ("prefixes", Item::List(definition.prefixes.iter().map(|prefix| Item::Text(prefix)).collect())),
         ];
+        rule.extend(definition.filter.as_ref().map(|filter| ("filter", Item::Text(&filter.text))));
         rule.extend(
             (definition.language != Language::ENGLISH)
                 .then(|| ("default_language", text(definition.language.0))),

@@ -119,7 +119,11 @@ impl<'a> Options<'a> {
             "WITHCOUNT" => {}
             "PARAMS" => match words.counted(option)?.0.as_chunks() {
                 (pairs, []) => {
-                    self.context.parameters.extend(pairs.iter().map(|[name, value]| (*name, *value)))
+                    for [name, value] in pairs {
+                        if self.context.parameters.insert(name, value).is_some() {
+                            return Err(error!("Duplicate parameter `{}`", shown(name)));
+                        }
+                    }
                 }
                 _ => return Err(error!("Parameters must be specified in PARAM VALUE pairs")),
             },
@@ -326,11 +330,23 @@ impl Names<'_> {
             None if is_json && !name.starts_with(b"$") => return Ok(None),
             None => Source::new(name, is_json, self.budget)?,
         };
-        Ok(Some(Origin::Stored(source, self.form(if is_number { Form::Number } else { Form::Stored }))))
+        let form = match self.form(if is_number { Form::Number } else { Form::Stored }) {
+            Form::Array if field.is_some_and(|field| field.has("SORTABLE")) => Form::ArrayIfSeveral,
+            form => form,
+        };
+        Ok(Some(Origin::Stored(source, form)))
+    }
+
+    /// What is loaded for a field of the schema that a step uses without LOAD.
+    pub(crate) fn implied(&self, name: &[u8]) -> Result<Option<Origin>> {
+        match self.sort_value(name) {
+            Some(_) if self.form(Form::Stored) == Form::Array => self.origin(name, true),
+            origin => Ok(origin),
+        }
     }
 
     /// What a field of the schema is sorted and grouped by.
-    pub(crate) fn sort_value(&self, name: &[u8]) -> Option<Origin> {
+    fn sort_value(&self, name: &[u8]) -> Option<Origin> {
         let (at, field) = self.definition.field(name)?;
         Some(match field.kind {
             Kind::Numeric if field.has("NOINDEX") => Origin::Stored(field.source.clone(), Form::Number),

@@ -14,6 +14,8 @@ pub(crate) enum Scalar {
     Number(f64),
     Text(Bytes),
     List(Vec<Scalar>),
+    /// From dialect 3 on, a reply shows all values of a JSON path as this text, but calculations use the first.
+    Shown(Box<(Scalar, Bytes)>),
 }
 
 /// The values of one result, with their names.
@@ -35,8 +37,15 @@ impl Scalar {
         Scalar::Text(text.as_ref().into())
     }
 
+    /// What calculations see.
+    #[inline]
+    pub(crate) fn plain(&self) -> &Scalar {
+        if let Scalar::Shown(shown) = self { &shown.0 } else { self }
+    }
+
     pub(crate) fn number(&self) -> Option<f64> {
         match self {
+            Scalar::Shown(shown) => shown.0.number(),
             Scalar::Number(number) => Some(*number),
             Scalar::Text(text) => parse_float(text),
             Scalar::Null | Scalar::List(_) => None,
@@ -45,6 +54,7 @@ impl Scalar {
 
     pub(crate) fn text(&self) -> Option<Bytes> {
         match self {
+            Scalar::Shown(shown) => shown.0.text(),
             Scalar::Number(number) => Some(format_number(*number).as_bytes().into()),
             Scalar::Text(text) => Some(text.clone()),
             Scalar::Null | Scalar::List(_) => None,
@@ -53,6 +63,7 @@ impl Scalar {
 
     pub(crate) fn is_true(&self) -> bool {
         match self {
+            Scalar::Shown(shown) => shown.0.is_true(),
             Scalar::Null => false,
             Scalar::Number(number) => *number != 0.0,
             Scalar::Text(text) => !text.is_empty(),
@@ -63,6 +74,7 @@ impl Scalar {
     pub(crate) fn bytes(&self) -> usize {
         size_of::<Scalar>()
             + match self {
+                Scalar::Shown(shown) => shown.0.bytes() + size_of::<Bytes>() + shown.1.len(),
                 Scalar::Text(text) => text.len(),
                 Scalar::List(list) => list.iter().map(Scalar::bytes).sum(),
                 Scalar::Null | Scalar::Number(_) => 0,
@@ -71,7 +83,8 @@ impl Scalar {
 
     /// The order of SORTBY, in which null comes last in both directions.
     pub(crate) fn order(&self, other: &Scalar, is_descending: bool) -> Ordering {
-        let is_reversed = is_descending && !matches!(self, Scalar::Null) && !matches!(other, Scalar::Null);
+        let is_reversed =
+            is_descending && !matches!(self.plain(), Scalar::Null) && !matches!(other.plain(), Scalar::Null);
         if is_reversed { other.cmp(self) } else { self.cmp(other) }
     }
 
@@ -80,6 +93,7 @@ impl Scalar {
             Scalar::Null => reply.null(),
             Scalar::Number(number) => reply.bulk(format_number(*number).as_bytes()),
             Scalar::Text(text) => reply.bulk(text),
+            Scalar::Shown(shown) => reply.bulk(&shown.1),
             Scalar::List(list) => {
                 reply.array(list.len());
                 list.iter().for_each(|element| element.write(reply));
@@ -92,13 +106,13 @@ impl Scalar {
 impl Ord for Scalar {
     #[inline]
     fn cmp(&self, other: &Scalar) -> Ordering {
-        let class = |value: &Scalar| match value {
+        let class = |value: &Scalar| match value.plain() {
             Scalar::Number(_) => 0,
             Scalar::Text(_) => 1,
             Scalar::List(_) => 2,
-            Scalar::Null => 3,
+            _ => 3,
         };
-        match (self, other) {
+        match (self.plain(), other.plain()) {
             // The sum makes a zero positive.
             (Scalar::Number(one), Scalar::Number(other)) => (one + 0.0).total_cmp(&(other + 0.0)),
             (Scalar::Text(one), Scalar::Text(other)) => one.cmp(other),

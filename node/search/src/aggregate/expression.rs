@@ -4,9 +4,12 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::ops::Index;
 
+use chrono::{DateTime, Datelike, Utc};
 use json::Budget;
 
-use super::value_of;
+use super::{calendar, value_of};
+use crate::document::parse_place;
+use crate::query::meters_between;
 use crate::scalar::{Row, Scalar};
 use crate::text::{self, Bytes};
 use crate::words::parse_float;
@@ -33,7 +36,7 @@ impl Index<usize> for Arguments<'_> {
     type Output = Scalar;
 
     fn index(&self, at: usize) -> &Scalar {
-        &self.values[at]
+        self.values[at].plain()
     }
 }
 
@@ -41,6 +44,17 @@ type Function = fn(&Arguments<'_>) -> Option<Scalar>;
 
 fn number(arguments: &Arguments<'_>, calculate: fn(f64) -> f64) -> Option<Scalar> {
     arguments[0].number().map(calculate).map(Scalar::Number)
+}
+
+fn of_date(arguments: &Arguments<'_>, part: fn(DateTime<Utc>) -> i64) -> Option<Scalar> {
+    Some(Scalar::Number(part(calendar::date(arguments[0].number()?)?) as f64))
+}
+
+/// The format of a date. Each of its bytes takes about a step.
+fn date_format(arguments: &Arguments<'_>) -> Option<Bytes> {
+    let format =
+        arguments.values.get(1).map_or(Some(calendar::USUAL_FORMAT.into()), |format| format.text())?;
+    arguments.budget.spend(format.len()).ok().map(|()| format)
 }
 
 fn text_at(arguments: &Arguments<'_>, at: usize) -> Option<Bytes> {
@@ -63,16 +77,26 @@ const FUNCTIONS: &[(&str, usize, usize, Function)] = &[
         Some(Scalar::Number(count as f64))
     }),
     ("day", 1, 1, |all| number(all, |time| (time / 86_400.0).floor() * 86_400.0)),
+    ("dayofmonth", 1, 1, |all| of_date(all, |date| date.day().into())),
     ("dayofweek", 1, 1, |all| number(all, |time| ((time / 86_400.0).floor() + 4.0).rem_euclid(7.0))),
+    ("dayofyear", 1, 1, |all| of_date(all, |date| date.ordinal0().into())),
     ("exists", 1, 1, |all| Some((all[0] != Scalar::Null).into())),
     ("exp", 1, 1, |all| number(all, f64::exp)),
     ("floor", 1, 1, |all| number(all, f64::floor)),
     ("format", 1, 64, format),
+    ("geodistance", 2, 4, geodistance),
     ("hour", 1, 1, |all| number(all, |time| (time / 3600.0).floor() * 3600.0)),
     ("log", 1, 1, |all| number(all, f64::ln)),
     ("log2", 1, 1, |all| number(all, f64::log2)),
     ("lower", 1, 1, |all| Some(Scalar::Text(text::fold(&text_at(all, 0)?)))),
     ("minute", 1, 1, |all| number(all, |time| (time / 60.0).floor() * 60.0)),
+    ("month", 1, 1, |all| {
+        of_date(all, |date| (date.timestamp().div_euclid(86_400) - i64::from(date.day0())) * 86_400)
+    }),
+    ("monthofyear", 1, 1, |all| of_date(all, |date| date.month0().into())),
+    ("parsetime", 1, 2, |all| {
+        Some(Scalar::Number(calendar::parse(&text_at(all, 0)?, &date_format(all)?)? as f64))
+    }),
     ("split", 1, 3, split),
     ("sqrt", 1, 1, |all| number(all, f64::sqrt)),
     ("startswith", 2, 2, |all| Some(text_at(all, 0)?.starts_with(&text_at(all, 1)?).into())),
@@ -87,10 +111,26 @@ const FUNCTIONS: &[(&str, usize, usize, Function)] = &[
                 .min(if count < 0.0 { rest.len() as f64 + count + 1.0 } else { count } as usize)],
         ))
     }),
+    ("timefmt", 1, 2, |all| calendar::write(all[0].number()?, &date_format(all)?).map(Scalar::of_text)),
     ("to_number", 1, 1, |all| number(all, |number| number)),
     ("to_str", 1, 1, |all| text_at(all, 0).map(Scalar::Text)),
     ("upper", 1, 1, |all| Some(Scalar::of_text(String::from_utf8_lossy(&text_at(all, 0)?).to_uppercase()))),
+    ("year", 1, 1, |all| of_date(all, |date| date.year().into())),
 ];
+
+/// The meters between two places, to the centimeter. Each is a text, or a longitude and a latitude.
+fn geodistance(arguments: &Arguments<'_>) -> Option<Scalar> {
+    let mut values = arguments.values.iter();
+    let mut place = || {
+        let first = values.next()?;
+        match first.number() {
+            Some(longitude) => Some((longitude, values.next()?.number()?)),
+            None => parse_place(&first.text()?),
+        }
+    };
+    let meters = meters_between(place()?, place()?);
+    values.next().is_none().then(|| Scalar::Number((meters * 100.0).round() / 100.0))
+}
 
 /// `format("%s and %s", one, other)`
 fn format(arguments: &Arguments<'_>) -> Option<Scalar> {
@@ -130,6 +170,8 @@ fn split(arguments: &Arguments<'_>) -> Option<Scalar> {
 enum Term {
     Constant(Scalar),
     Property(Bytes),
+    /// A property without which the whole expression fails.
+    Required(Bytes),
     Not(Box<Term>),
     /// Operators of one level, from left to right.
     Chain(Box<Term>, Vec<(&'static str, Term)>),
@@ -139,13 +181,22 @@ enum Term {
 pub(crate) struct Expression {
     root: Term,
     /// The names that it reads.
-    pub(super) properties: Vec<Bytes>,
+    pub(crate) properties: Vec<Bytes>,
 }
 
 impl Expression {
     pub(super) fn parse(text: &[u8], budget: &Budget) -> Result<Expression> {
+        Expression::read(text, Term::Property, budget)
+    }
+
+    /// The FILTER of an index. As in Redis, it fails at a missing value, except in `exists`.
+    pub(crate) fn parse_condition(text: &[u8], budget: &Budget) -> Result<Expression> {
+        Expression::read(text, Term::Required, budget)
+    }
+
+    fn read(text: &[u8], property: fn(Bytes) -> Term, budget: &Budget) -> Result<Expression> {
         budget.grant_text(text);
-        let mut parser = Parser { budget, text, rest: text, properties: Vec::new() };
+        let mut parser = Parser { budget, property, text, rest: text, properties: Vec::new() };
         if text.len() > TEXT_MAX {
             return Err(error!("ERR the expression is longer than 1MB"));
         }
@@ -157,7 +208,7 @@ impl Expression {
         }
     }
 
-    pub(super) fn evaluate(&self, row: &Row, budget: &Budget) -> Result<Scalar> {
+    pub(crate) fn evaluate(&self, row: &Row, budget: &Budget) -> Result<Scalar> {
         let value = self.root.evaluate(row, budget)?;
         if let Cow::Borrowed(copied) = value {
             budget.take(copied.bytes())?;
@@ -171,13 +222,18 @@ impl Term {
         let of = |term: &'a Term| term.evaluate(row, budget);
         let value = match self {
             Term::Constant(value) => Cow::Borrowed(value),
-            Term::Property(name) => budget.read(row.len()).map(|()| Cow::Borrowed(value_of(row, name)))?,
+            Term::Required(name) if row.iter().all(|(own, _)| own != name) => {
+                return Err(error!("Could not find the value of `{}`", shown(name)));
+            }
+            Term::Property(name) | Term::Required(name) => {
+                budget.read(row.len()).map(|()| Cow::Borrowed(value_of(row, name)))?
+            }
             Term::Not(term) => Cow::Owned((!of(term)?.is_true()).into()),
             Term::Chain(first, rest) => rest.iter().try_fold(of(first)?, |left, (operator, right)| {
                 Ok::<_, Error>(Cow::Owned(match *operator {
                     "||" => (left.is_true() || of(right)?.is_true()).into(),
                     "&&" => (left.is_true() && of(right)?.is_true()).into(),
-                    _ => operate(&left, operator, &*of(right)?)?,
+                    _ => operate(left.plain(), operator, of(right)?.plain())?,
                 }))
             })?,
             Term::Call(function, terms) => {
@@ -220,6 +276,8 @@ fn operate(left: &Scalar, operator: &str, right: &Scalar) -> Result<Scalar> {
 }
 
 struct Parser<'a> {
+    /// Makes the term for `@name`.
+    property: fn(Bytes) -> Term,
     budget: &'a Budget,
     text: &'a [u8],
     rest: &'a [u8],
@@ -273,7 +331,7 @@ impl Parser<'_> {
                 .filter(|name| !name.is_empty())
                 .ok_or_else(|| self.syntax_error())?;
             self.properties.push(name.clone());
-            return Ok(Term::Property(name));
+            return Ok((self.property)(name));
         }
         match self.rest.first() {
             Some(quote @ (b'"' | b'\'')) => self.string(*quote),
@@ -319,7 +377,10 @@ impl Parser<'_> {
         let found = FUNCTIONS.iter().find(|(own, ..)| *own == name);
         let (_, least, most, function) =
             found.ok_or_else(|| Error::unsupported(format_args!("the function {name}")))?;
-        let mut terms = vec![self.chain(0, nesting)?];
+        let mut terms = match self.chain(0, nesting)? {
+            Term::Required(property) if name == "exists" => vec![Term::Property(property)],
+            first => vec![first],
+        };
         while self.take(",") {
             terms.push(self.chain(0, nesting)?);
         }

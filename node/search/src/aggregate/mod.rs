@@ -1,15 +1,16 @@
 //! The steps of FT.AGGREGATE. The cores load the rows, and the client's core passes each through the steps as it comes.
 //!
 //! - This file: parses the steps. `pipeline` runs them.
-//! - `expression`: APPLY and FILTER. `reduce`: REDUCE.
+//! - `expression`: APPLY and FILTER. `calendar`: their dates. `reduce`: REDUCE.
 
+mod calendar;
 mod expression;
 mod pipeline;
 mod reduce;
 
 use std::collections::BTreeSet;
 
-use expression::Expression;
+pub(crate) use expression::Expression;
 use json::Budget;
 pub(crate) use pipeline::Pipeline;
 use reduce::Reducer;
@@ -139,7 +140,7 @@ impl<'a> Plan<'a> {
                 Stage::Arrange { keys, .. } => keys.iter().map(|(name, _)| name).collect(),
             };
             for name in used.into_iter().filter(|name| known.insert((*name).clone())) {
-                match names.sort_value(name).filter(|_| !is_grouped) {
+                match names.implied(name)?.filter(|_| !is_grouped) {
                     Some(origin) => loads.named.push((name.clone(), origin)),
                     None if self.loads_everything && !is_grouped => {}
                     None => return Err(error!("Property `{}` not loaded nor in pipeline", shown(name))),

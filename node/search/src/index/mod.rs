@@ -24,10 +24,10 @@ use store::{Keyspace, SlotSet};
 pub(crate) use terms::{GAP, Terms};
 pub(crate) use vectors::{Probe, Vectors, exact_distance};
 
+use crate::Error;
 use crate::document::{Cell, Document};
 use crate::schema::{Definition, Kind};
 use crate::text::Bytes;
-use crate::{Error, Result};
 
 /// The number of a document. It stays the same while the key exists, and is used again afterwards.
 pub(crate) type DocId = u32;
@@ -205,12 +205,11 @@ impl Index {
             return;
         }
         let read = Document::find(keys, self.definition.is_json, slot, key, now_ms).and_then(|document| {
-            let cells = self.definition.fields.iter().map(|field| document.cell(&self.definition, field));
-            let cells = cells.collect::<Result<Vec<Cell>>>().map_err(|Error(cause)| {
+            let cells = document.cells(&self.definition, key).map_err(|Error(cause)| {
                 self.failures =
                     Failures { count: self.failures.count + 1, last: Some((now_ms, key.to_vec(), cause)) }
             });
-            Some((cells.ok()?, document.valid_until_ms()))
+            Some((cells.ok()??, document.valid_until_ms()))
         });
         let name = name_of(slot, key);
         match (self.ids.get(&name[..]).copied(), read) {

@@ -107,11 +107,16 @@ impl Circle {
     }
 
     pub(crate) fn contains(&self, latitude: f64, longitude: f64) -> bool {
-        let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
-        let cosines = latitude.to_radians().cos() * self.latitude.to_radians().cos();
-        let sum = haversine(latitude - self.latitude) + cosines * haversine(longitude - self.longitude);
-        2.0 * EARTH_METERS * sum.min(1.0).sqrt().asin() <= self.meters
+        meters_between((self.longitude, self.latitude), (longitude, latitude)) <= self.meters
     }
+}
+
+/// Each place is a longitude and a latitude.
+pub(crate) fn meters_between(one: (f64, f64), other: (f64, f64)) -> f64 {
+    let haversine = |degrees: f64| (degrees.to_radians() / 2.0).sin().powi(2);
+    let cosines = one.1.to_radians().cos() * other.1.to_radians().cos();
+    let sum = haversine(other.1 - one.1) + cosines * haversine(other.0 - one.0);
+    2.0 * EARTH_METERS * sum.clamp(0.0, 1.0).sqrt().asin()
 }
 
 impl Query {

@@ -1,11 +1,13 @@
 //! The definition of an index: the arguments of FT.CREATE.
 
 mod field;
+mod filter;
 
 use std::collections::BTreeSet;
 
 pub(crate) use field::{Element, Field, GraphOptions, Kind, Metric, Source, VectorOptions};
 
+use filter::Filter;
 use json::Budget;
 
 use crate::text::{self, Bytes, Language};
@@ -22,6 +24,7 @@ pub struct Definition {
     pub(crate) is_json: bool,
     /// Each of its keys begins with one of them.
     pub prefixes: Vec<Vec<u8>>,
+    pub(crate) filter: Option<Filter>,
     pub(crate) language: Language,
     /// The factor of all scores.
     pub(crate) score: f64,
@@ -68,14 +71,20 @@ impl Definition {
                 .collect(),
             is_json: false,
             prefixes: Vec::new(),
+            filter: None,
             language: Language::ENGLISH,
             score: 1.0,
             stop_words: text::words(text::STOP_WORDS.as_bytes()).collect(),
             has_own_stop_words: false,
             fields: Vec::new(),
         };
+        let mut filter = None;
         while !words.take("SCHEMA") {
-            this.parse_option(words)?;
+            if words.take("FILTER") {
+                filter = Some(words.next("FILTER")?);
+            } else {
+                this.parse_option(words)?;
+            }
         }
         if this.prefixes.is_empty() {
             this.prefixes.push(Vec::new());
@@ -90,6 +99,7 @@ impl Definition {
             }
             this.fields.push(field);
         }
+        this.filter = filter.map(|text| Filter::parse(text, &this, budget)).transpose()?;
         if this.fields.is_empty() { Err(error!("Fields arguments are missing")) } else { Ok(this) }
     }
 
@@ -113,8 +123,8 @@ impl Definition {
             }
             // That is how every index is: it has room for all text fields, and keeps nothing for highlighting.
             "MAXTEXTFIELDS" | "NOHL" => {}
-            option @ ("FILTER" | "LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY"
-            | "NOOFFSETS" | "NOFIELDS" | "NOFREQS" | "SKIPINITIALSCAN" | "INDEXALL") => {
+            option @ ("LANGUAGE_FIELD" | "SCORE_FIELD" | "PAYLOAD_FIELD" | "TEMPORARY" | "NOOFFSETS"
+            | "NOFIELDS" | "NOFREQS" | "SKIPINITIALSCAN" | "INDEXALL") => {
                 return Err(Error::unsupported(option));
             }
             option => return Err(error!("Unknown argument `{option}`")),
