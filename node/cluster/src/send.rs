@@ -48,7 +48,7 @@ impl Cluster {
                 self.own_flags()
             },
             revision: if self.outbox.core().is_some() {
-                wire::revision::TRUNKS
+                wire::revision::CALLS
             } else {
                 wire::revision::PROOFS
             },

@@ -45,6 +45,8 @@ pub struct Summary {
     pub functions: Vec<Vec<u8>>,
     /// The commands that define its search indexes.
     pub indexes: Vec<Vec<Vec<u8>>>,
+    /// A sentence about each index of Redis that these do not have in full.
+    pub skipped: Vec<String>,
     pub keys: u64,
     /// The number of keys that it says it has, which may be that of one database.
     pub announced: u64,
@@ -95,6 +97,10 @@ pub fn read(path: &Path, mut visit: impl FnMut(DbIndex, &Entry) -> Result<()>) -
                 summary.has_field_expiry |=
                     matches!(&value, Value::Hash(hash) if hash.next_expiry().is_some());
                 visit(database, &Entry::new(&key.key, value, key.expire_ms.map(|ms| ms.max(1))))?;
+            }
+            Ok(Some(Event::Indexes(found))) => {
+                summary.indexes.extend(found.commands);
+                summary.skipped.extend(found.skipped);
             }
             Ok(Some(Event::ModuleData(_))) => {}
             Ok(Some(Event::End)) => break None,

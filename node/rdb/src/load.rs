@@ -17,6 +17,7 @@ use crate::decode::{Decoded, Decoder};
 use crate::format::{
     FROM_REDIS_8_10, PRODUCERS_FIELD, VERSION_REDIS_7_4, VERSION_VALKEY_MIN, Versions, newest_known, op,
 };
+use crate::indexes::of_redis;
 use crate::modules::{ForeignType, ModuleId, SkippedData};
 use crate::reader::{Read, ReadError, Reader};
 
@@ -52,6 +53,8 @@ pub enum Event {
     Function(Vec<u8>),
     /// Auxiliary data of this module. The data itself is skipped.
     ModuleData(ModuleId),
+    /// The search indexes of Redis.
+    Indexes(of_redis::Found),
     /// A key.
     Key(Key),
     /// The end of the file. Later bytes do not belong to it.
@@ -128,6 +131,8 @@ enum State {
     Value(Key, Box<Decoder>),
     /// Within data of modules. Holds what is known about the next key so far.
     Skipped(Key, SkippedData),
+    /// Within the search indexes of Redis: the version of their format, and their bytes so far.
+    Indexes(u16, Vec<u8>, SkippedData),
     Checksum,
     Done,
 }
@@ -263,6 +268,13 @@ impl State {
                 true => Step::Next(State::BeforeKey(std::mem::replace(key, Key::nothing()))),
                 false => Step::Same,
             }),
+            State::Indexes(version, bytes, data) => data.skip_part(reader).and_then(|is_last| {
+                let len = reader.position();
+                reader.rewind(0);
+                bytes.extend_from_slice(reader.take(len)?);
+                let event = is_last.then(|| Event::Indexes(of_redis::read_all(*version, bytes)));
+                Ok(event.map_or(Step::Same, |event| Step::Event(event, State::BeforeKey(Key::nothing()))))
+            }),
             State::Checksum => reader.array().map(|sum| Step::Checksum(u64::from_le_bytes(sum))),
             // The decoder itself rewinds to the start of an incomplete part. The complete parts before it stay read.
             State::Value(key, decoder) => return read_value(key, earlier, decoder, reader, limits),
@@ -350,6 +362,9 @@ fn read_between(key: &mut Key, earlier: &mut Earlier, version: u16, reader: &mut
         op::FUNCTION_PRE_GA => return Err(ReadError::Malformed("functions of a release candidate")),
         op::MODULE_AUX => {
             let (module, data) = SkippedData::auxiliary(reader)?;
+            if let Some(version) = module.version_of(of_redis::MODULE) {
+                return Ok(Step::Next(State::Indexes(version, Vec::new(), data)));
+            }
             return Ok(Step::Event(Event::ModuleData(module), State::Skipped(Key::nothing(), data)));
         }
         op::EOF if version > VERSION_WITHOUT_CHECKSUM => return Ok(Step::Next(State::Checksum)),

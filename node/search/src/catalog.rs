@@ -25,8 +25,6 @@ pub struct Indexes {
     aliases: BTreeMap<Vec<u8>, Vec<u8>>,
     /// Dropped indexes, which are freed in steps.
     dropped: Vec<Index>,
-    /// The names of those that the last [`Indexes::clear`] has dropped.
-    flushed: Vec<Vec<u8>>,
     /// The keyspace must be told which keys to list.
     has_new_prefixes: bool,
     /// See [`Indexes::generation`].
@@ -149,26 +147,15 @@ impl Indexes {
     /// Drops all indexes.
     pub fn clear(&mut self) {
         if !self.indexes.is_empty() {
-            self.flushed = self.indexes.keys().cloned().collect();
             self.dropped.extend(std::mem::take(&mut self.indexes).into_values());
             self.aliases.clear();
             self.note_definitions();
         }
     }
 
-    /// The indexes that [`Indexes::clear`] has dropped, and that were not created again.
-    pub fn flushed(&self) -> impl Iterator<Item = &Vec<u8>> {
-        self.flushed.iter().filter(|name| !self.indexes.contains_key(*name))
-    }
-
-    /// Whether there are any.
-    pub fn was_flushed(&self) -> bool {
-        self.flushed().next().is_some()
-    }
-
-    /// Empties [`Indexes::flushed`].
-    pub fn forget_flush(&mut self) {
-        self.flushed = Vec::new();
+    /// The name of the index that has this alias.
+    pub fn target_of(&self, alias: &[u8]) -> Option<&Vec<u8>> {
+        self.aliases.get(alias)
     }
 
     /// Reads the keys again that have changed since the last call. Whole slots are left to [`Index::scan`].

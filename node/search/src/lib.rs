@@ -5,7 +5,7 @@
 //!
 //! A search is a [`Job`] on each core, which works in small steps. [`Results`] merges what the jobs find.
 //!
-//! - `schema`: what FT.CREATE defines. `catalog`: the indexes of a core.
+//! - `schema`: what FT.CREATE defines. `catalog`: the indexes of a core. [`ledger`]: their versions in a cluster.
 //! - `document`, `text`: read the fields of a key, and split text into words.
 //! - `index`: the structures that find documents.
 //! - `query`, `request`: the query language, and the options of FT.SEARCH.
@@ -23,6 +23,7 @@ mod document;
 mod index;
 mod info;
 mod job;
+pub mod ledger;
 mod query;
 mod request;
 mod results;

@@ -24,7 +24,7 @@ use crate::cluster_node::{bus, trunks};
 use crate::core::event_loop::EventLoop;
 use crate::core::message::Message;
 use crate::core::{Core, Shared, cron};
-use crate::definitions::{align_at_start, awaits_functions};
+use crate::definitions::{align_at_start, awaits_functions, indexes};
 use crate::group;
 use crate::ingress::follow;
 use crate::ingress::import::import_files;
@@ -92,6 +92,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     let explain = |failure| ports::explain(failure, &config, count);
     let listeners = Listeners::open(&config, count).map_err(explain)?;
     let shared = Arc::new(Shared::new(&config, count));
+    shared.indexes.load(&config, &clusters);
     let mut setups = prepare_cores(&config, &shared, &locations, clusters, &plan).map_err(explain)?;
     setups[0].group = group;
     folders::unread::name_strays(&config, &homes, plan.imports);
@@ -330,6 +331,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         core.data
             .check_loaded_databases(&core.env, &core.cluster)
             .unwrap_or_else(|sentence| fatal(&sentence));
+        indexes::files_loaded(core);
         core.update_recording();
         if imports || awaits_functions(core, source != Source::Nothing) {
             core.loading.begin(core.env.now_ms(), 0)

@@ -130,6 +130,8 @@ pub mod revision {
     pub const PROOFS: u8 = 2;
     /// Its process accepts trunks (see [`crate::trunk`]).
     pub const TRUNKS: u8 = 3;
+    /// Its process accepts calls.
+    pub const CALLS: u8 = 4;
 }
 
 /// The packet header, which describes the sender.

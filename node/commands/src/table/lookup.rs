@@ -194,9 +194,10 @@ impl CommandRef {
     }
 
     /// Like [`CommandRef::resolve`], for a command of the master, of a file or of the server itself. These may also use
-    /// the name that a renamed command had.
+    /// the name that a renamed command had, and those of [`super::replicated_search`], which share one row.
     pub fn resolve_trusted(args: &Args<'_>) -> Result<CommandRef, Error> {
-        CommandRef::complete(find_called(args[0]).or_else(|| find(args[0])), args)
+        let of_redis = || super::replicated_search(args[0]).and(find(b"ft.dropindex"));
+        CommandRef::complete(find_called(args[0]).or_else(|| find(args[0])).or_else(of_redis), args)
     }
 
     #[inline]

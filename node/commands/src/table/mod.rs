@@ -44,6 +44,7 @@ pub use keys::{
 };
 pub use lookup::{CommandRef, Names, find, find_called, row_count};
 pub use reach::{IndexUse, Reach};
+pub use search::replicated_search;
 pub use server_command::ServerCommand;
 pub use syntax::Argument;
 

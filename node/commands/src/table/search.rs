@@ -5,6 +5,29 @@ use crate::table::*;
 const SEARCH_ROW: Command =
     Command { acl: SEARCH, group: Group::Search, since: "8.0.0", cross_core: CrossCore::Exclusive, ..ROW };
 
+/// The usual name of a command that the search module of Redis writes to its replicas and its AOF. None changes a key.
+pub fn replicated_search(name: &[u8]) -> Option<&'static str> {
+    const NAMES: [(&str, &str); 14] = [
+        ("FT._CREATEIFNX", "FT.CREATE"),
+        ("FT._ALTERIFNX", "FT.ALTER"),
+        ("FT._DROPINDEXIFX", "FT.DROPINDEX"),
+        ("FT._DROPIFX", "FT.DROPINDEX"),
+        ("FT._ALIASADDIFNX", "FT.ALIASADD"),
+        ("FT._ALIASDELIFX", "FT.ALIASDEL"),
+        ("FT.ALIASUPDATE", "FT.ALIASUPDATE"),
+        ("FT._RESTOREIFNX", "FT._RESTOREIFNX"),
+        ("FT.SYNADD", "FT.SYNADD"),
+        ("FT.SYNUPDATE", "FT.SYNUPDATE"),
+        ("FT.SYNFORCEUPDATE", "FT.SYNUPDATE"),
+        ("FT.DICTADD", "FT.DICTADD"),
+        ("FT.DICTDEL", "FT.DICTDEL"),
+        ("FT.CONFIG", "FT.CONFIG"),
+    ];
+    // The shards of Redis 8 have a prefix.
+    let name = name.strip_prefix(b"_").unwrap_or(name);
+    NAMES.iter().find(|(written, _)| name.eq_ignore_ascii_case(written.as_bytes())).map(|(_, usual)| *usual)
+}
+
 pub(super) const ROWS: &[Command] = &[
     Command {
         name: "ft._list",

@@ -98,6 +98,7 @@ impl Backup {
         for part in summaries? {
             total.last_database = total.last_database.max(part.last_database);
             total.has_field_expiry |= part.has_field_expiry;
+            part.skipped.iter().for_each(|what| say!("Warning: {what}"));
             for command in part.indexes {
                 if total.indexes.iter().all(|known| known[..2] != command[..2]) {
                     total.indexes.push(command);

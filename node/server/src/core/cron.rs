@@ -106,6 +106,7 @@ impl Core {
             storage::renew_offset(self, self.env.config().replication.repl_backlog_size / 16);
         }
         crate::definitions::review(self);
+        crate::definitions::indexes::tend(self);
         tracking::limit_tracking(self);
         let ms = since.as_millis() as u64;
         self.telemetry.sample_rates(ms);

@@ -7,6 +7,7 @@ use config::Config;
 
 use crate::cluster_node::trunks::Mail;
 use crate::coordinator::Turns;
+use crate::definitions::indexes::SharedIndexes;
 use crate::eviction::shared::SharedMemory;
 use crate::group::SharedGroup;
 use crate::propagation::journal::Journals;
@@ -27,8 +28,10 @@ pub struct Shared {
     pub bus_mail: Arc<Mail>,
     /// The subscriptions of each core.
     pub directories: Vec<Arc<Directory>>,
-    /// Some core has had a function library or a search index.
+    /// Some core has had a function library.
     pub has_definitions: AtomicBool,
+    /// The definitions of the search indexes.
+    pub indexes: SharedIndexes,
     /// What the cores have published of their memory.
     pub memory: SharedMemory,
     /// The save that all cores take part in.
@@ -53,6 +56,7 @@ impl Shared {
             bus_mail: Arc::new(Mail::new(cores)),
             directories: (0..cores).map(|_| Arc::default()).collect(),
             has_definitions: AtomicBool::new(false),
+            indexes: SharedIndexes::default(),
             memory: SharedMemory::new(cores),
             commits: Commits::default(),
             offers: Offers::default(),

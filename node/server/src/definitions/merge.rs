@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use ::search::{Command, is_alias};
-
 /// The cores of the highest rank decide.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
@@ -17,55 +15,40 @@ pub enum Rank {
     Owner,
 }
 
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Definitions {
-    /// By name: the code, and when a command brought it to this process.
-    pub libraries: BTreeMap<String, (Vec<u8>, u64)>,
-    /// The commands that make the indexes and their aliases.
-    pub indexes: Vec<Command>,
-}
+/// By name: the code, and when a command brought it to this process.
+pub type Libraries = BTreeMap<String, (Vec<u8>, u64)>;
 
 /// What one core stores.
 #[derive(Default)]
 pub struct Holding {
     pub rank: Rank,
     pub since_ms: u64,
-    pub definitions: Definitions,
+    pub libraries: Libraries,
     /// The libraries that a client has loaded or deleted on this core alone.
     pub unshared: Vec<String>,
-    /// The indexes that a flush has dropped on this core.
-    pub flushed: Vec<Vec<u8>>,
 }
 
 /// Keeps all that any deciding core has, because its keys may need it. Of two versions of a library, the one that arrived
 /// later wins. Otherwise the core does that has had its rank for longer, and then the first one.
-pub fn merge(mut cores: Vec<Holding>) -> Definitions {
+pub fn merge(mut cores: Vec<Holding>) -> Libraries {
     cores.sort_by_key(|core| core.since_ms);
     let highest = cores.iter().map(|core| core.rank).max();
-    let (mut libraries, mut indexes) = (BTreeMap::new(), BTreeMap::new());
+    let mut libraries = BTreeMap::new();
     for core in cores.iter().filter(|core| Some(core.rank) == highest) {
-        for (name, library) in &core.definitions.libraries {
+        for (name, library) in &core.libraries {
             let known = libraries.entry(name).or_insert(library);
             *known = if library.1 > known.1 { library } else { known };
-        }
-        for command in &core.definitions.indexes {
-            indexes.entry((is_alias(command), &command[1])).or_insert(command);
         }
     }
     for core in &cores {
         for name in &core.unshared {
-            match core.definitions.libraries.get(name) {
+            match core.libraries.get(name) {
                 Some(library) => libraries.insert(name, library),
                 None => libraries.remove(name),
             };
         }
-        core.flushed.iter().for_each(|name| _ = indexes.remove(&(false, name)));
     }
-    let is_whole = |command: &&Command| !is_alias(command) || indexes.contains_key(&(false, &command[2]));
-    Definitions {
-        libraries: libraries.into_iter().map(|(name, library)| (name.clone(), library.clone())).collect(),
-        indexes: indexes.values().copied().filter(is_whole).cloned().collect(),
-    }
+    libraries.into_iter().map(|(name, library)| (name.clone(), library.clone())).collect()
 }
 
 #[cfg(test)]
@@ -74,7 +57,7 @@ mod tests {
 
     fn core(rank: Rank, libraries: &[(&str, &str, u64)]) -> Holding {
         let libraries = libraries.iter().map(|&(name, code, ms)| (name.into(), (code.into(), ms))).collect();
-        Holding { rank, definitions: Definitions { libraries, indexes: Vec::new() }, ..Holding::default() }
+        Holding { rank, libraries, ..Holding::default() }
     }
 
     #[test]
@@ -88,7 +71,7 @@ mod tests {
         ];
         assert_eq!(
             merge(cores),
-            core(Rank::Owner, &[("a", "new", 7), ("b", "ours", 0), ("c", "only", 0)]).definitions
+            core(Rank::Owner, &[("a", "new", 7), ("b", "ours", 0), ("c", "only", 0)]).libraries
         );
     }
 }

@@ -1,21 +1,24 @@
-//! Function libraries and index definitions belong to the process, although each core stores and replicates them.
+//! Function libraries, and the definitions of [`indexes`].
 //!
-//! A client's change runs on all cores at once. They can still come to differ: a core is added, a replica gets something
-//! else from its master and is promoted, or one core is flushed. Then they are *aligned*, in a cross-core transaction:
+//! Libraries belong to the process, although each core stores and replicates them.
+//!
+//! A client's change runs on all cores at once. They can still come to differ: a core is added, or a replica gets something
+//! else from its master and is promoted. Then they are *aligned*, in a cross-core transaction:
 //!
 //! - This file: when that is due.
 //! - `merge`: what the process has, given what its cores have.
-//! - `align`: gives that to the cores. All run these libraries, and the masters also store them and the indexes. A replica
+//! - `align`: gives that to the cores. All run these libraries, and the masters also store them. A replica
 //!   stores only what its master sends, so nothing travels from one process to the next in a circle.
 
 mod align;
+pub mod indexes;
 mod merge;
 
 use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-pub use align::index_commands;
+pub use indexes::hurry;
 use merge::Rank;
 use runtime::executor;
 
@@ -35,6 +38,7 @@ pub struct Alignment {
     has_task: bool,
     /// The cores were aligned at the start.
     has_begun: bool,
+    indexes: indexes::Progress,
 }
 
 impl Alignment {
@@ -59,11 +63,6 @@ fn update_rank(core: &mut Core) {
     let old = std::mem::replace(&mut state.rank, rank);
     if old != rank && state.has_begun {
         (state.since_ms, state.is_due) = (core.env.now_ms(), true);
-    }
-    state.is_due |= core.data.indexes().was_flushed();
-    // Only a flush of keys that the process serves drops its indexes.
-    if rank != Rank::Owner || old != rank && state.has_begun {
-        core.data.indexes_mut().forget_flush();
     }
 }
 
@@ -92,11 +91,7 @@ pub fn review(core: &mut Core) {
     }
     update_rank(core);
     if !core.shared.has_definitions.load(Relaxed) {
-        let indexes = core.data.indexes();
-        if core.scripting.library_codes().next().is_none()
-            && indexes.names().next().is_none()
-            && !indexes.was_flushed()
-        {
+        if core.scripting.library_codes().next().is_none() {
             return;
         }
         core.shared.has_definitions.store(true, Relaxed);
@@ -130,13 +125,9 @@ pub async fn align_at_start(core: &RefCell<Core>) {
             core.loading.end();
             replication::reconnect(core);
         }
+        indexes::tend(core);
     };
     while !align::run(&mut core.borrow_mut(), begin) {
         executor::sleep(RETRY).await;
     }
-}
-
-/// Has the definitions of this core compared with the others soon.
-pub fn hurry(core: &mut Core) {
-    review(core);
 }

@@ -14,6 +14,7 @@ use crate::cluster_node::maintenance;
 use crate::connections::handlers::{acl, client, connection};
 use crate::connections::permissions;
 use crate::core::Core;
+use crate::definitions::indexes;
 use crate::exec::multi;
 use crate::group;
 use crate::pubsub::{Kind, monitor};
@@ -22,7 +23,7 @@ use crate::telemetry::{commandlog, latency};
 use crate::{cluster_node, migration, pubsub, replication, scripts, search, storage, tracking, writes};
 
 pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    if let Some(denial) = search::access::find_denial(core, call)? {
+    if let Some(denial) = search::access::find_denial(core, call) {
         return Err(permissions::refuse_call(core, call, denial));
     }
     if may_break_promise(call, core.coordinator.has_lock()) {
@@ -140,10 +141,10 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::Exec => multi::handlers::exec(core, call),
         ServerCommand::Failover => replication::handlers::failover(core, call),
         ServerCommand::FtAggregate | ServerCommand::FtSearch => search::query::search(core, call),
-        ServerCommand::FtDefine => search::handlers::define(core, call),
+        ServerCommand::FtDefine => indexes::define(core, call),
         ServerCommand::FtDropindex => search::handlers::drop_index(core, call),
         ServerCommand::FtInfo => search::handlers::info(core, call),
-        ServerCommand::FtList => search::handlers::list(core, call),
+        ServerCommand::FtList => indexes::list(core, call),
         ServerCommand::FtTagvals => search::handlers::tag_values(core, call),
         ServerCommand::FunctionDelete
         | ServerCommand::FunctionDump

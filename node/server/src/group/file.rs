@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
-use config::durable::Replacement;
 use config::{Config, Layout, read_text, reason};
+use runtime::clock;
 use runtime::log::{notice, warning};
-use runtime::{clock, executor};
 
 use crate::cluster_node;
 use crate::core::Core;
@@ -106,16 +105,10 @@ fn begin(core: &mut Core, write: Write) {
     if write == Write::Synced {
         let (path, text) = (path(core.env.config()), member(core).cluster.nodes_conf());
         core.spawn(async move |core| {
-            let outcome = replace(&path, &text).await;
+            let outcome = folders::replace_file(&path, text.as_bytes()).await;
             end(&mut core.borrow_mut(), outcome);
         });
     }
-}
-
-async fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let new = Replacement::write(path, text.as_bytes())?;
-    executor::File::from_std(new.file().try_clone()?, 0).sync().await?;
-    executor::File::from_std(new.put()?, 0).sync().await
 }
 
 fn end(core: &mut Core, outcome: io::Result<()>) {

@@ -5,12 +5,11 @@
 
 use ::acl::{Denial, Need, Reason, User};
 use ::search::{Definition, Indexes};
+use commands::Args;
 use commands::table::{CommandRef, IndexUse, Reach};
-use commands::{Args, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::search::defining_cores;
 
 /// Checks a command against the indexes of one core.
 pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_>) -> Result<(), Denial> {
@@ -35,16 +34,15 @@ pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_
     }
 }
 
-/// Checks a call on all cores: after a failover, only some may have an index.
-pub fn find_denial(core: &mut Core, call: &Call<'_>) -> Result<Option<Denial>, Error> {
+/// Checks a call against the definitions that it will meet.
+pub fn find_denial(core: &mut Core, call: &Call<'_>) -> Option<Denial> {
     if !matches!(call.command.reach, Reach::Index(usage) if usage != IndexUse::Filters)
         || call.client.may_run_everything()
     {
-        return Ok(None);
+        return None;
     }
-    let (user, command, words): (_, _, &[&[u8]]) = (&**call.client.user(), call.command, call.args);
-    let cores = defining_cores(core)?;
-    let answers =
-        core.visit_cores(&cores, |core| check(core.data.indexes(), user, command, &Args::new(words)));
-    Ok(answers.into_iter().find_map(Result::err))
+    if call.command.is_definition() {
+        crate::definitions::indexes::conform(core);
+    }
+    check(core.data.indexes(), call.client.user(), call.command, call.args).err()
 }

@@ -73,16 +73,6 @@ fn answering_cores(core: &mut Core) -> Result<Cores, Error> {
     Ok(cores.into_iter().zip(answers).filter_map(|(core, (_, answers))| answers.then_some(core)).collect())
 }
 
-/// The same for a change of definitions. A process that has not got its slots yet takes that too.
-fn defining_cores(core: &mut Core) -> Result<Cores, Error> {
-    answering_cores(core).or_else(|error| {
-        let cores = core.all_cores();
-        let is_new = error == NEEDS_ALL_SLOTS
-            && !core.visit_cores(&cores, |core| core.cluster.size() > 0).contains(&true);
-        if is_new { Ok(cores) } else { Err(error) }
-    })
-}
-
 /// The definition of the index with this name or alias, if all `cores` have the same. A failover or a FLUSHALL of one
 /// core may leave it on only some, until the cores are aligned (`definitions`). It counts as missing meanwhile.
 fn agreed_definition(core: &mut Core, cores: &[u16], name: &[u8]) -> Option<Arc<Definition>> {

@@ -202,6 +202,10 @@ impl StagedLoad {
             }
             Event::Aux(name, text) => self.read_aux_field(&name, &text),
             Event::Function(code) => self.functions.push(code),
+            Event::Indexes(found) => {
+                found.skipped.iter().for_each(|what| runtime::log::warning!("{what}"));
+                self.indexes.extend(found.commands);
+            }
             Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
             Event::Key(key) => {
                 self.add_key(env, data, key)?;
@@ -309,9 +313,6 @@ impl StagedLoad {
                 return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
             }
         }
-        let mut trial = ::search::Indexes::default();
-        let tried = self.indexes.iter().try_for_each(|command| trial.define(command));
-        tried.map_err(|error| format!("a search index cannot be created: {}", error.0))?;
         let policy = match present {
             ExistingKeys::Replaced => RestorePolicy::Flush,
             ExistingKeys::Kept => RestorePolicy::Append,
@@ -327,10 +328,7 @@ impl StagedLoad {
         if present == ExistingKeys::Replaced {
             flush_all(core);
         }
-        for command in &self.indexes {
-            // It fails only for an index that the core has already, which stays.
-            let _ = core.data.indexes_mut().define(command);
-        }
+        definitions::indexes::install(core, &self.indexes);
         core.alignment.note_change();
         definitions::review(core);
         self.move_keys(&mut core.data, true);

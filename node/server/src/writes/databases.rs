@@ -57,12 +57,16 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
             core.data.swap(&core.env, &mut core.watch, one, other);
         }
     }
+    if change == DatabaseChange::FlushAll || change == DatabaseChange::FlushSelected && selected == 0 {
+        crate::definitions::indexes::flushed(core);
+    }
 }
 
 /// Deletes all keys and indexes. Their memory is freed later, in time slices.
 pub fn flush_all(core: &mut Core) {
     tell_observers(core, |_| true);
     core.data.flush_all();
+    core.alignment.note_lost_indexes();
 }
 
 /// Tells all who depend on keys of some databases that these are about to change.

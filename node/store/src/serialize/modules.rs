@@ -50,6 +50,12 @@ impl ModuleId {
         ModuleId(id << VERSION_BITS | version as u64)
     }
 
+    /// The version of its data, if it has this name.
+    pub fn version_of(self, name: &[u8; 9]) -> Option<u16> {
+        let version = (self.0 % (1 << VERSION_BITS)) as u16;
+        (self == ModuleId::new(name, version)).then_some(version)
+    }
+
     pub(super) fn read(reader: &mut Reader<'_>) -> Read<ModuleId> {
         reader.length().map(ModuleId)
     }

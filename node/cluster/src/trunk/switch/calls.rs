@@ -11,10 +11,10 @@ use bytes::Bytes;
 
 use super::connection::{Connection, Stage};
 use super::{Action, Switch};
-use crate::Cluster;
 use crate::trunk::frame::{self, Lane, MAX_CALL};
 use crate::trunk::{Miss, Target, TrunkId};
 use crate::wire::revision;
+use crate::{Cluster, Node};
 
 /// A lane takes no more while so many bytes wait to be sent, or to be answered.
 pub(super) const FULL_BYTES: usize = 128 << 20;
@@ -98,6 +98,15 @@ impl Connection {
     }
 }
 
+impl Node {
+    /// Whether its process accepts calls; `None` until it has sent a packet.
+    pub fn takes_calls(&self) -> Option<bool> {
+        let is_here = self.is_myself() || self.sibling;
+        (is_here || self.has_sent_packet || self.revision > 0)
+            .then_some(is_here || self.revision >= revision::CALLS)
+    }
+}
+
 impl Cluster {
     /// Where a call for this node goes.
     ///
@@ -106,7 +115,7 @@ impl Cluster {
     pub fn callee(&self, id: NodeId) -> Result<Target, Failure> {
         let node = &self.nodes[self.nodes.find(id).ok_or(Failure::Lost)?];
         match () {
-            () if node.has_sent_packet && node.revision < revision::TRUNKS => Err(Failure::Unsupported),
+            () if node.takes_calls() == Some(false) => Err(Failure::Unsupported),
             () if node.address.ip.is_empty() => Err(Failure::Lost),
             () => Ok(Target { ip: node.address.ip.clone(), id, port: node.address.ports.bus }),
         }

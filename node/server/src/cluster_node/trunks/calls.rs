@@ -27,11 +27,11 @@ pub enum Service {
     Indexes = 1,
 }
 
-fn serve(_core: &mut Core, service: Service, _request: &[u8], responder: Responder) {
+fn serve(core: &mut Core, service: Service, request: &[u8], responder: Responder) {
     match service {
         Service::Search => drop(responder),
 
-        Service::Indexes => drop(responder),
+        Service::Indexes => crate::definitions::indexes::serve(core, request, responder),
     }
 }
 

@@ -86,6 +86,10 @@ impl Feed {
             Event::Aux(name, value) if name == rdb::indexes::FIELD.as_bytes() => {
                 self.ready.push(rdb::indexes::decode(&value)?)
             }
+            Event::Indexes(found) => {
+                found.skipped.iter().for_each(|what| runtime::log::warning!("{what}"));
+                self.ready.extend(found.commands);
+            }
             Event::Aux(name, db) if name == b"repl-stream-db" => self.stream_db = Some(db),
             Event::End => {
                 (self.bytes, self.start) = (loader.rest().to_vec(), 0);

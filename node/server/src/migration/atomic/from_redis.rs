@@ -233,6 +233,12 @@ impl Relay<'_> {
                     copy(&mut own);
                     own.expect_ok().await?;
                 }
+                () if commands::table::replicated_search(words[0]).is_some() && !words[1].is_empty() => {
+                    crate::definitions::indexes::import(
+                        &mut self.core.borrow_mut(),
+                        parser.args(bytes).collect(),
+                    )
+                }
                 () => copy(&mut self.own),
             }
             from.offset += from.input.request_len() as u64;

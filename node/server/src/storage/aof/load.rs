@@ -80,6 +80,7 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
         return Err("The append only file cannot be written".into());
     }
     core.data.before_reload();
+    core.alignment.note_reload();
     flush_all(core);
     // The commands are in the AOF already.
     core.data.set_recording(false);
@@ -90,6 +91,7 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
         Ok(())
     });
     core.loading.end();
+    crate::definitions::indexes::files_loaded(core);
     core.update_recording();
     core.data.clear_dirty();
     loaded

@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use config::{Config, durable};
 pub(super) use files::rename;
 use recovery::{DataFiles, Operation, entries, name_of};
+use runtime::executor;
 
 use crate::process::folders::OWN_FOLDER_CONFIG;
 
@@ -44,6 +45,13 @@ pub fn prepare(config: &Config, port: u16, count: usize) -> Result<Vec<Option<St
     plan_import(config, root, &homes)?;
     files::move_to_folder(config, root, &first)?;
     Ok(names)
+}
+
+/// Like [`durable::write_atomically`], but the core goes on during the fsyncs.
+pub async fn replace_file(path: &Path, content: &[u8]) -> std::io::Result<()> {
+    let new = durable::Replacement::write(path, content)?;
+    executor::File::from_std(new.file().try_clone()?, 0).sync().await?;
+    executor::File::from_std(new.put()?, 0).sync().await
 }
 
 /// Locks the cluster state file `state` until the process ends: two processes with the same files would write over each

@@ -1,5 +1,7 @@
 //! The definitions of search indexes in a file. Each command that makes one is an auxiliary field, which Redis and Valkey
-//! ignore.
+//! ignore. [`of_redis`] reads those of Redis.
+
+pub mod of_redis;
 
 use crate::Writer;
 use crate::reader::Reader;
