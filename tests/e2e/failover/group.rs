@@ -110,6 +110,14 @@ fn a_running_process_grows_into_a_group_and_survives_its_master() {
 }
 
 #[test]
+fn founding_a_group_releases_the_replies_that_its_cores_hold() {
+    let member = Member::start(2, "--bootstrap yes --synchronous-replication no");
+    let mut client = login(member.ingress);
+    expect(&mut client, "CONFIG SET synchronous-replication yes", "+OK");
+    expect(&mut client, "SET b 1;GROUP CREATE;INCR b", ":2");
+}
+
+#[test]
 fn a_group_with_tls_follows_redis_across_a_failover() {
     let (redis, paper) = (standalone_peer("REDIS_SERVER", &super::QUICK_SYNC), TestAuthority::new());
     let [own, key, ca] = ["own.crt", "own.key", "ca.crt"].map(|name| paper.path(name));

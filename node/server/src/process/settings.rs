@@ -130,7 +130,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         manual_failover_timeout: c.manual_failover_timeout,
         syncs_set_slot: config.persistence.appendonly
             && config.persistence.appendfsync == AppendFsync::Always,
-        synchronous: config.ringmaster.synchronous_replication && !config.is_replicated(),
+        synchronous: has_synchronous_cores(config),
         is_group: false,
         warns_of_placement: !config.is_replicated(),
         writes_across_cores: config.ringmaster.synchronous_replication_cross_slot,
@@ -138,6 +138,11 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         standard_elections: false,
         least_batch_ms: 0,
     }
+}
+
+/// Whether each core has its own stream confirmed. In a group, the process does that.
+pub fn has_synchronous_cores(config: &Config) -> bool {
+    config.ringmaster.synchronous_replication && !config.is_replicated()
 }
 
 /// Whether every write is on disk before it is acknowledged.

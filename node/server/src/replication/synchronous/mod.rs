@@ -216,7 +216,7 @@ pub fn stop_confirming(core: &mut Core) {
     let was_undisputed = state.is_alone || state.rounds.had_lease_within(confirmation_timeout_ms(&core.env));
     let is_replaced = myself.is_replica() && myself.shard_id == state.shard || !was_undisputed;
     core.held_replies.require(Source::Replicas, 0);
-    if has_unconfirmed && is_replaced && core.env.config().ringmaster.synchronous_replication {
+    if has_unconfirmed && is_replaced && settings::has_synchronous_cores(core.env.config()) {
         core.replication.has_lost_replies = true;
     } else {
         core.held_replies.pass_all(Source::Replicas);
