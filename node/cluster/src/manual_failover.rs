@@ -8,15 +8,21 @@
 //! The offset must be read after the pause is in effect; otherwise a write in between would be lost. So the pause is
 //! an effect, and the master sends the paused flag only after the driver has called [`Cluster::clients_paused`] with
 //! the offset at that moment.
+//!
+//! A replica may win and fail before anybody has heard of that. When it returns, its epoch would replace the master and
+//! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
 
 use crate::command_error::CommandError;
 use crate::effects::Effect;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::state::{Cluster, Replication};
 use crate::wire::{Body, Header, HeartbeatKind};
 
 /// The longest pause, as a multiple of the manual failover timeout.
 const PAUSE_FACTOR: u64 = 2;
+
+/// How often the voters must answer before a master outbids its replica. The UPDATE about a winner follows the first answer.
+const INQUIRIES: u8 = 2;
 
 /// The mode of CLUSTER FAILOVER.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,6 +54,8 @@ pub(crate) struct ManualFailover {
     pub(crate) replica: Option<NodeIndex>,
     /// On the master: whether clients are paused.
     pub(crate) paused: bool,
+    /// On the master: how often and when it has last pinged the voters since the timeout.
+    inquiries: (u8, u64),
     /// On the replica: the master's offset at which its clients were paused.
     master_offset: Option<i64>,
     /// On the replica: whether it may start the election, because it has processed the stream up to that offset or
@@ -156,7 +164,7 @@ impl Cluster {
         }
         // A pause in force goes on: a replica may have its offset already, and would lose any later write.
         self.manual.end = now + self.config.manual_failover_timeout;
-        self.manual.replica = Some(sender);
+        (self.manual.replica, self.manual.inquiries) = (Some(sender), (0, 0));
         let until = now + self.config.manual_failover_timeout * PAUSE_FACTOR;
         self.effects.push_back(Effect::PauseClients { until });
         let label = self.nodes[sender].label();
@@ -230,10 +238,43 @@ impl Cluster {
 
     /// Cancels a manual failover that timed out.
     pub(crate) fn expire_manual_failover(&mut self, now: u64) {
-        if self.manual.end != 0 && self.manual.end < now {
+        if self.manual.end != 0 && self.manual.end < now && self.outbid_silent_replica(now) {
             self.log_warning("Manual failover timed out.".into());
             self.reset_manual_failover();
         }
+    }
+
+    /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
+    fn outbid_silent_replica(&mut self, now: u64) -> bool {
+        let ManualFailover { end, replica: Some(replica), paused: true, inquiries: (count, asked), .. } =
+            self.manual
+        else {
+            return true;
+        };
+        let is_over = now >= end + self.config.manual_failover_timeout * (PAUSE_FACTOR - 1);
+        // With an in-sync set, this master confirms nothing while the votes are open.
+        if is_over || self.nodes[replica].data_received > end || self.has_in_sync_set() {
+            return true;
+        }
+        let has_answered = |node: &Node| {
+            node.is_myself() || node.sibling || node.ping_sent == 0 && node.data_received >= asked
+        };
+        if count > 0 && !self.most_masters(has_answered) {
+            return false;
+        }
+        if count < INQUIRIES {
+            self.manual.inquiries = (count + 1, now);
+            for voter in self.nodes.select(|node| node.is_voter() && !node.is_myself()) {
+                self.send_heartbeat(voter, HeartbeatKind::Ping, now);
+            }
+            return false;
+        }
+        if self.accepted_roster().is_some_and(|roster| self.config.is_group && roster == self.roster()) {
+            self.decree(self.roster().clone(), now);
+        } else if !self.config.is_group && !self.may_be_replaced() && self.bump_epoch() {
+            self.broadcast_pong(now);
+        }
+        true
     }
 
     pub(crate) fn reset_manual_failover(&mut self) {

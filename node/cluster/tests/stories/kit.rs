@@ -34,6 +34,8 @@ pub struct Net {
     /// How many more connections the ports of dead nodes accept before they refuse, because a process takes a while to
     /// exit.
     pub lingering: usize,
+    /// A node that is killed between its promotion and the announcement.
+    pub doomed: Option<usize>,
     /// Nodes that cannot send or receive.
     pub silent: BTreeSet<usize>,
     /// Nodes that receive, but whose packets are lost.
@@ -78,6 +80,7 @@ impl Net {
             seen: Vec::new(),
             dead: BTreeSet::new(),
             lingering: 0,
+            doomed: None,
             silent: BTreeSet::new(),
             mute: BTreeSet::new(),
             offsets: BTreeMap::new(),
@@ -266,6 +269,7 @@ impl Net {
                 let to = self.nodes.iter().position(|node| node.my_id() == to).unwrap();
                 self.nodes[to].handle_sibling(from, message, self.now);
             }
+            Effect::BecomeMaster if self.doomed == Some(i) => self.kill(i),
             Effect::PauseClients { .. } => {
                 self.seen.push((i, effect));
                 let replication = self.replication(i);

@@ -56,6 +56,35 @@ fn the_same_order_twice_happens_and_lets_no_write_through() {
 }
 
 #[test]
+fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
+    let mut net = Net::cluster(3, 3);
+    net.doomed = Some(3);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    assert_eq!(masters(&net), [0, 1, 2, 3]);
+    until(&mut net, "the pause ends", 6000, |net| net.seen.contains(&(0, Effect::ResumeClients)));
+    net.restart(3);
+    net.advance(3000);
+    assert_eq!(masters(&net), [0, 1, 2]);
+}
+
+#[test]
+fn a_master_that_has_missed_the_win_does_not_outbid_the_winner() {
+    for away in [4900, 5200, 9000, 12_000] {
+        let mut net = Net::cluster(3, 3);
+        net.offsets.insert(0, 100);
+        order(&mut net, &[3], FailoverMode::Graceful);
+        net.silent.insert(0);
+        net.offsets.insert(3, 100);
+        net.advance(away);
+        net.silent = [3].into();
+        net.advance(1000);
+        net.silent.clear();
+        net.advance(3000);
+        assert_eq!(masters(&net), [1, 2, 3], "after {away} ms");
+    }
+}
+
+#[test]
 fn of_two_replicas_of_a_shard_one_wins() {
     let mut net = Net::cluster(3, 6);
     order(&mut net, &[3, 6], FailoverMode::Force);
