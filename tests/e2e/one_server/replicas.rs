@@ -394,6 +394,20 @@ fn failover_swaps_the_roles_without_losing_a_write() {
 }
 
 #[test]
+fn a_failover_waits_until_the_replica_has_its_keys_in_an_aof() {
+    let (server, other) = (Server::start(1, &NO_DELAY), Server::start(1, &[]));
+    let (mut admin, mut replica) = (server.client(), follow(other.ingress, server.ingress));
+    let in_the_way = other.process.aof_folder().join("appendonly.aof.1.base.rdb");
+    fs::create_dir_all(&in_the_way).unwrap();
+    expect(&mut replica, "CONFIG SET appendonly yes", "+OK");
+    expect(&mut admin, "SET a 1;WAIT 1 0;FAILOVER TIMEOUT 1500;INCR a", ":2");
+    fs::remove_dir(in_the_way).unwrap();
+    expect(&mut replica, "CONFIG SET appendonly no;CONFIG SET appendonly yes", "+OK");
+    expect(&mut admin, "FAILOVER;INCR a", "-READONLY");
+    expect(&mut replica, "INCR a", ":3");
+}
+
+#[test]
 fn a_failover_to_a_replica_that_lags_times_out_or_is_aborted() {
     let (server, peer) = (Server::start(2, &[]), standalone_peer("REDIS_SERVER", &[]));
     let (mut admin, mut writer) = (server.client(), server.client());

@@ -12,7 +12,9 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
-use crate::replication::replicas::{Filter, MEMBER_CAPABILITY, NODE_CAPABILITY, Replica, ReplicaState};
+use crate::replication::replicas::{
+    Filter, MEMBER_CAPABILITY, NODE_CAPABILITY, Readiness, Replica, ReplicaState,
+};
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
@@ -155,13 +157,13 @@ pub(super) fn take_acknowledgement(
     client: &Client,
     acked: u64,
     synced: Option<u64>,
-    is_synchronous: bool,
+    readiness: Readiness,
 ) {
     let (core_index, index, now_ms) = (core.env.index(), client.index(), core.env.now_ms());
     let scope = core.replication.scope_of(index);
     let has_loaded = core.replication.change(scope, |stream| {
         let replica = stream.replicas.get(core_index, index)?;
-        replica.is_synchronous = is_synchronous;
+        replica.readiness = readiness;
         replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
     });
     if let Some(name) = has_loaded {

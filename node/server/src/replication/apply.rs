@@ -27,7 +27,7 @@ use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
 use crate::replication::Replication;
 use crate::replication::moves::apply_move_note;
-use crate::replication::replicas::SYNCHRONOUS;
+use crate::replication::replicas::Readiness;
 use crate::replication::upstream::Link;
 use crate::route::KeySlots;
 use crate::storage::Aof;
@@ -329,19 +329,22 @@ impl Replication {
     /// Sends the master this node's offset, and the offset up to which its append-only file is fsynced.
     pub(super) fn send_ack(&self, env: &Env, aof: &Aof, client: &mut Client) {
         let synced = aof.synced_offset(self.offset());
-        // Until its first AOF is written, a restart would bring back what this node had before the full sync.
-        let awaits_aof = env.config().persistence.appendonly && synced.is_none();
-        let is_synchronous = env.config().ringmaster.synchronous_replication && !awaits_aof;
-        client.reply_mut().raw(&ack_command(self.offset(), synced, is_synchronous));
+        let is_synchronous = env.config().ringmaster.synchronous_replication;
+        client.reply_mut().raw(&ack_command(env, self.offset(), synced, is_synchronous));
     }
 }
 
 /// Tells a master that its stream is applied up to `offset`, and fsynced up to `synced`.
-pub fn ack_command(offset: u64, synced: Option<u64>, is_synchronous: bool) -> Vec<u8> {
+pub fn ack_command(env: &Env, offset: u64, synced: Option<u64>, is_synchronous: bool) -> Vec<u8> {
+    let readiness = match synced {
+        None if env.config().persistence.appendonly => Readiness::AwaitsAof,
+        _ if is_synchronous => Readiness::Synchronous,
+        _ => Readiness::Asynchronous,
+    };
     let (offset, synced) = (offset.to_string(), synced.map(|synced| synced.to_string()));
     let (mut words, mut bytes) = (vec!["REPLCONF", "ACK", &offset], Vec::with_capacity(128));
     words.extend(synced.iter().flat_map(|synced| ["FACK", synced]));
-    words.extend(is_synchronous.then_some([SYNCHRONOUS, "1"]).into_iter().flatten());
+    words.extend(readiness.option().into_iter().flat_map(|option| [option, "1"]));
     resp::write_command(&mut bytes, words.iter());
     bytes
 }

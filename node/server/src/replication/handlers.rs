@@ -10,6 +10,7 @@ use crate::ingress::follow;
 use crate::replication::accept::{accept_replica, take_acknowledgement};
 use crate::replication::info::role_report;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
+use crate::replication::replicas::Readiness;
 use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits, wait_for_replicas};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
@@ -122,7 +123,7 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
     for at in (1..args.len()).step_by(2) {
         match &args[at].to_ascii_lowercase()[..] {
-            // REPLCONF ACK offset [FACK offset] [SYNCHRONOUS 1]
+            // REPLCONF ACK offset [FACK offset] [SYNCHRONOUS 1 | AWAITS-AOF 1]
             b"ack" => {
                 if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
                     let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
@@ -131,7 +132,7 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
                         call.client,
                         acked,
                         synced,
-                        args.is(args.len() - 2, "synchronous"),
+                        Readiness::of_option(args[args.len() - 2]),
                     );
                     answer_waits(core);
                 }

@@ -10,8 +10,29 @@ pub const NODE_CAPABILITY: &str = "node:";
 /// The same for the member of a group.
 pub const MEMBER_CAPABILITY: &str = "member:";
 
-/// A replica that is fit for the in-sync set ends its acknowledgements with this option, which other servers ignore.
-pub const SYNCHRONOUS: &str = "SYNCHRONOUS";
+/// What a replica says of itself at the end of REPLCONF ACK. Redis and Valkey ignore that.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Readiness {
+    Asynchronous,
+    /// It keeps the rules of `synchronous-replication`.
+    Synchronous,
+    /// Its first AOF is not written yet, so a restart would bring back what it had before the full sync.
+    AwaitsAof,
+}
+
+impl Readiness {
+    const OPTIONS: [(Readiness, &str); 2] =
+        [(Readiness::Synchronous, "SYNCHRONOUS"), (Readiness::AwaitsAof, "AWAITS-AOF")];
+
+    pub(super) fn option(self) -> Option<&'static str> {
+        Self::OPTIONS.iter().find(|row| row.0 == self).map(|row| row.1)
+    }
+
+    pub(super) fn of_option(name: &[u8]) -> Readiness {
+        let row = Self::OPTIONS.iter().find(|row| row.1.as_bytes().eq_ignore_ascii_case(name));
+        row.map_or(Readiness::Asynchronous, |row| row.0)
+    }
+}
 
 /// The state of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,8 +104,7 @@ pub struct Replica {
     synced: u64,
     /// Its last acknowledgement had such an offset, so its append-only file is on.
     pub(super) has_aof: bool,
-    /// Its last acknowledgement had [`SYNCHRONOUS`].
-    pub(super) is_synchronous: bool,
+    pub(super) readiness: Readiness,
     /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
     last_seen_ms: u64,
 }
@@ -113,7 +133,7 @@ impl Replica {
             acked: 0,
             synced: 0,
             has_aof: false,
-            is_synchronous: false,
+            readiness: Readiness::Asynchronous,
             last_seen_ms: now_ms,
         }
     }
@@ -150,6 +170,15 @@ impl Replica {
             self.stage = ReplicaState::Online;
         }
         loaded
+    }
+
+    pub(super) fn is_synchronous(&self) -> bool {
+        self.readiness == Readiness::Synchronous
+    }
+
+    /// Whether FAILOVER may promote it, if the stream ends at `offset`.
+    pub(super) fn can_take_over(&self, offset: u64) -> bool {
+        self.has_acked(offset) && self.readiness != Readiness::AwaitsAof
     }
 
     /// Whether it should have shown that it is alive, and has not for more than `timeout_ms`.

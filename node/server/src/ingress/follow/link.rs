@@ -194,8 +194,7 @@ impl Acks {
         self.note_fsyncs(core, offset);
         (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(Instant::now()));
         // Until its first AOF is written, a restart would bring back what the process had before the full sync.
-        let awaits_aof = core.env.config().persistence.appendonly && self.synced.is_none();
-        ack_command(offset, self.synced, confirms(core) && !awaits_aof)
+        ack_command(&core.env, offset, self.synced, confirms(core))
     }
 
     /// Finds out how far the AOFs are synced. `offset` is the present one.

@@ -330,7 +330,8 @@ impl Shared {
 
     /// A replica that has the whole stream; `target` if one is given.
     pub fn replica_in_sync(&self, target: Option<&Address>) -> Option<Address> {
-        let in_sync = self.stream.replicas.iter().filter(|replica| replica.has_acked(self.stream.offset()));
+        let in_sync =
+            self.stream.replicas.iter().filter(|replica| replica.can_take_over(self.stream.offset()));
         in_sync
             .map(Replica::address)
             .find(|address| address.1 != 0 && target.is_none_or(|target| target == address))

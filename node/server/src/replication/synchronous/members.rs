@@ -41,7 +41,7 @@ impl Review<'_> {
     fn may_stay(&self, id: NodeId) -> bool {
         let replica = self.replicas.of_node(id);
         let is_fit = |replica: &Replica| {
-            replica.acked() == 0 || replica.is_synchronous && (replica.has_aof || !self.needs_aof)
+            replica.acked() == 0 || replica.is_synchronous() && (replica.has_aof || !self.needs_aof)
         };
         replica.is_none_or(|replica| replica.stage == ReplicaState::Online && is_fit(replica))
             && self.overdue.is_none_or(|offset| self.has_acked(id, offset))

@@ -104,7 +104,7 @@ impl Shared {
             self.stream
                 .replicas
                 .of_node(*id)
-                .filter(|it| it.is_online() && it.is_synchronous)
+                .filter(|it| it.is_online() && it.is_synchronous())
                 .map(|it| it.acked())
         };
         let least =
