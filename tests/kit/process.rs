@@ -47,9 +47,10 @@ pub fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
 pub fn free_ports(count: u16) -> u16 {
     // Tests run in parallel, also in several processes, so each process starts at a different port.
     static NEXT: AtomicU16 = AtomicU16::new(0);
-    let base = 12_000 + (std::process::id() % 800) as u16 * 10;
+    let start = (std::process::id() % 800) as u16 * 10;
     loop {
-        let first = base + NEXT.fetch_add(count, Ordering::Relaxed) % 8_000;
+        // The bus ports stay below those that the kernel gives to clients, which could take one during a restart.
+        let first = 12_000 + NEXT.fetch_add(count, Ordering::Relaxed).wrapping_add(start) % 9_900;
         let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
         if (first..first + count).all(|port| free(port) && free(port + 10_000)) {
             return first;

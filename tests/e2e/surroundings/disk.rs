@@ -1,27 +1,28 @@
 //! A disk that takes writes, loses them, and says so at the fsync. `/dev/null` behaves like that.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::fs::symlink;
 
 use kit::{Process, encode, wait_until};
 
 use crate::dataset::server;
 
-fn server_with_a_bad_file(policy: &str) -> Process {
+/// The server soon replaces a linked file by itself, and then notices the fault. A test tries again if it comes too late.
+fn server_with_a_bad_file(policy: &str) -> Option<Process> {
     let mut server = server(&["--appendonly", "yes", "--appendfsync", policy, "--save", ""]);
     assert!(server.end());
     let file = server.folder.join("appendonlydir/appendonly.aof.1.incr.aof");
     fs::remove_file(&file).unwrap();
     symlink("/dev/null", file).unwrap();
-    server.restart(&[]).unwrap();
-    server
+    server.restart(&[]).ok().map(|()| server)
 }
 
 #[test]
 fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
-    // The server soon replaces a linked file by itself. The write must come before that.
     let attempt = |_| {
-        let server = server_with_a_bad_file("no");
+        let server = server_with_a_bad_file("no")?;
         let in_the_way = server.folder.join("appendonlydir/appendonly.aof.2.base.rdb");
         fs::create_dir(&in_the_way).ok()?;
         let mut client = server.connect_when_ok();
@@ -47,10 +48,16 @@ fn nothing_is_confirmed_between_a_failed_fsync_and_a_rewrite() {
 fn under_always_a_failed_fsync_ends_the_server_without_a_reply() {
     // BGREWRITEAOF makes an fsync of its own.
     for next in ["PING", "BGREWRITEAOF"] {
-        let server = server_with_a_bad_file("always");
-        let mut client = server.connect_when_ok();
-        client.send(&[encode(&["INCR", "n"]), encode(&[next])].concat());
-        assert_eq!(client.read(), None);
+        let attempt = |_| {
+            let server = server_with_a_bad_file("always")?;
+            let mut stream = TcpStream::connect(("127.0.0.1", server.port)).ok()?;
+            stream.write_all(&[encode(&["INCR", "n"]), encode(&[next])].concat()).ok()?;
+            let mut first = [0];
+            let is_closed = stream.read_exact(&mut first).is_err();
+            assert_ne!(&first, b":", "the write is acknowledged");
+            is_closed.then_some(server)
+        };
+        let server = (0..20).find_map(attempt).expect("a write gets no reply");
         assert!(server.log().contains("Can't persist AOF for fsync error"));
     }
 }
