@@ -4,10 +4,10 @@
 use resp::{Proto, Reply};
 use store::Keyspace;
 
-use crate::KeyFilter;
-use crate::index::{Failures, Index, Terms};
+use crate::index::{Failures, Terms};
 use crate::schema::{Definition, Element, Field, Kind, Metric};
 use crate::text::Language;
+use crate::{Indexes, KeyFilter};
 
 /// The state of an index, on one core or on all.
 #[derive(Clone, Default)]
@@ -108,25 +108,40 @@ fn attribute(field: &Field) -> Item<'_> {
 
 impl Summary {
     /// That of one core. If the user `may_read` only some keys, it counts only those, and no terms.
-    pub fn of(index: &Index, keys: &Keyspace, may_read: Option<KeyFilter<'_>>) -> Summary {
+    pub fn of(
+        indexes: &Indexes,
+        name: &[u8],
+        keys: &Keyspace,
+        may_read: Option<KeyFilter<'_>>,
+    ) -> Option<Summary> {
+        let index = indexes.get(name)?;
         let whole = Summary {
-            documents: index.all.len(),
+            documents: index.all.len() - index.gone.len(),
             max_doc_id: index.all.max().map_or(0, |id| u64::from(id) + 1),
             terms: (0..index.columns.len()).filter_map(|at| index.terms(at)).map(Terms::count).sum(),
             words: index.total_length,
             keys: keys.len(),
-            unread_keys: index.unread_keys(keys).min(keys.len()),
+            unread_keys: indexes.unread_keys(name, keys).min(keys.len()),
             unlinked_vectors: index.unlinked_vectors(),
-            is_busy: index.has_work(),
+            is_busy: !indexes.is_complete(name) || index.unlinked_vectors() > 0,
             failures: index.failures.clone(),
         };
-        let Some(may_read) = may_read else { return whole };
-        let own = index.all.iter().map(|id| index.doc(id)).filter(|doc| may_read(doc.key()));
+        let Some(may_read) = may_read else { return Some(whole) };
+        let own =
+            (&index.all - &index.gone).into_iter().map(|id| index.doc(id)).filter(|doc| may_read(doc.key()));
         let (documents, words) =
             own.fold((0, 0), |(count, words), doc| (count + 1, words + u64::from(doc.length)));
         let last = whole.failures.last.filter(|(_, key, _)| may_read(key));
         let failures = Failures { count: last.is_some().into(), last };
-        Summary { documents, max_doc_id: documents, terms: 0, words, unlinked_vectors: 0, failures, ..whole }
+        Some(Summary {
+            documents,
+            max_doc_id: documents,
+            terms: 0,
+            words,
+            unlinked_vectors: 0,
+            failures,
+            ..whole
+        })
     }
 
     /// Adds that of another core.

@@ -37,7 +37,7 @@ mod words;
 use std::fmt;
 
 pub use catalog::{Indexes, is_alias};
-pub use index::Index;
+pub use index::{Index, TagCursor};
 pub use info::Summary;
 pub use job::{Job, KeyFilter, Scope, Statistics};
 pub use request::{OUT_OF_MEMORY, Request};

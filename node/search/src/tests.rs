@@ -64,7 +64,7 @@ impl Process {
     fn settle(&mut self, is_thorough: bool) {
         for (keys, indexes) in &mut self.cores {
             indexes.catch_up(keys, self.now_ms);
-            while indexes.get_mut(b"i").unwrap().scan(keys, self.now_ms) {}
+            while indexes.scan(b"i", keys, self.now_ms) {}
             indexes.begin_work(true);
             while is_thorough && indexes.work(keys, self.now_ms, true) {}
         }

@@ -102,7 +102,7 @@ impl Databases {
         let mut database = unused.unwrap_or_default();
         database.id = KeyspaceId(self.last_id);
         database.keys.hide_slots(&self.hidden);
-        database.keys.list_changes(Vec::new());
+        database.keys.drop_listeners();
         database
     }
 
@@ -206,8 +206,8 @@ impl Databases {
         let before = self.select(one);
         if one != other {
             *self.place(one) = self.place(other).take();
-            self.list_changes(Vec::new());
-            self.place(one).iter_mut().for_each(|database| database.keys.list_changes(Vec::new()));
+            self.drop_listeners();
+            self.place(one).iter_mut().for_each(|database| database.keys.drop_listeners());
             self.selected_index = other;
         }
         self.select(before);

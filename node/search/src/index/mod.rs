@@ -4,13 +4,21 @@
 //! is removed without its old content, and a condition is checked for one document.
 //!
 //! - `terms`: the column of TEXT and TAG. `numbers`: that of NUMERIC and GEO.
+//! - `dictionary`: the sorted terms. `postings`, `packed`: the documents of each, with its places in them.
+//! - `table`: what is kept by number. `union`: collects documents. `tags`: lists the tags of a field.
 //! - `vectors`, `graph`: that of VECTOR, and HNSW.
 //! - `rows`: a table that grows without being copied.
 
+mod dictionary;
 mod graph;
 mod numbers;
+mod packed;
+mod postings;
 mod rows;
+mod table;
+mod tags;
 mod terms;
+mod union;
 mod vectors;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,10 +26,16 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use base::Slot;
-pub(crate) use numbers::Numbers;
+pub(crate) use dictionary::head;
+pub(crate) use numbers::{NumberEntry, Numbers};
+pub(crate) use packed::Ascending;
+pub(crate) use postings::{Cursor, Term};
 use roaring::RoaringBitmap;
 use store::{Keyspace, SlotSet};
-pub(crate) use terms::{GAP, Terms};
+use table::Table;
+pub use tags::TagCursor;
+pub(crate) use terms::{FIELD_PLACES, TEXT_PLACES, TermId, Terms};
+pub(crate) use union::Union;
 pub(crate) use vectors::{Probe, Vectors, exact_distance};
 
 use crate::Error;
@@ -32,6 +46,9 @@ use crate::text::Bytes;
 /// The number of a document. It stays the same while the key exists, and is used again afterwards.
 pub(crate) type DocId = u32;
 
+/// How many documents with neighbouring numbers share an entry of [`Index::changes`].
+const GROUP: DocId = 128;
+
 /// The slot of a key in two bytes, and the key. So the documents of a slot are neighbours.
 type Name = Arc<[u8]>;
 
@@ -41,6 +58,8 @@ pub(crate) struct Doc {
     name: Name,
     /// [`Index::version`] when it was added.
     pub(crate) added: u64,
+    /// The same for its last change.
+    changed: u64,
     /// See [`Document::valid_until_ms`].
     valid_until_ms: Option<u64>,
     /// The number of its words.
@@ -71,14 +90,6 @@ pub(crate) struct Column {
     pub(crate) present: RoaringBitmap,
 }
 
-/// How far the reading of a slot is.
-enum Scan {
-    /// Its documents are read again, from this name on.
-    Documents(Bytes),
-    /// Its keys are read, from this cursor on.
-    Keys(u64),
-}
-
 /// The documents that did not fit the schema.
 #[derive(Clone, Default)]
 pub(crate) struct Failures {
@@ -91,8 +102,7 @@ pub(crate) struct Failures {
 pub struct Index {
     definition: Arc<Definition>,
     ids: BTreeMap<Name, DocId>,
-    docs: Vec<Doc>,
-    free: Vec<DocId>,
+    docs: Table<Doc>,
     /// The numbers in use.
     pub(crate) all: RoaringBitmap,
     pub(crate) columns: Vec<Column>,
@@ -102,11 +112,10 @@ pub struct Index {
     pub(crate) version: u64,
     pub(crate) failures: Failures,
     timed: BTreeSet<(u64, DocId)>,
-    /// The slots that must be read again, without the one in `scanning`.
-    doubted: SlotSet,
-    scanning: Option<(Slot, Scan)>,
-    /// Whether no slot is left to read. Each write needs this for each index, and searching `doubted` would be too slow.
-    is_complete: bool,
+    /// For each [`GROUP`], the version of its last change.
+    changes: Vec<u64>,
+    /// The documents that are still to be removed. That takes much longer than deleting their keys, so it is done in steps.
+    pub(crate) gone: RoaringBitmap,
 }
 
 fn name_of(slot: Slot, key: &[u8]) -> Bytes {
@@ -120,32 +129,28 @@ impl Index {
         let columns = definition.fields.iter().map(|field| {
             let values = match field.kind {
                 Kind::Text { .. } => {
-                    Values::Terms(Terms::new((!field.has("NOSTEM")).then_some(definition.language)))
+                    Values::Terms(Terms::of_words((!field.has("NOSTEM")).then_some(definition.language)))
                 }
-                Kind::Tag { .. } => Values::Terms(Terms::new(None)),
+                Kind::Tag { .. } => Values::Terms(Terms::default()),
                 Kind::Numeric => Values::Numbers(Numbers::new(1)),
                 Kind::Geo => Values::Numbers(Numbers::new(2)),
                 Kind::Vector(options) => Values::Vectors(Box::new(Vectors::new(options))),
             };
             Column { values, present: RoaringBitmap::new() }
         });
-        let mut index = Index {
+        Index {
             columns: columns.collect(),
             definition: Arc::new(definition),
             ids: BTreeMap::new(),
-            docs: Vec::new(),
-            free: Vec::new(),
+            docs: Table::default(),
             all: RoaringBitmap::new(),
             total_length: 0,
             version: 0,
             failures: Failures::default(),
             timed: BTreeSet::new(),
-            doubted: SlotSet::new(),
-            scanning: None,
-            is_complete: false,
-        };
-        index.doubt_all_slots();
-        index
+            changes: Vec::new(),
+            gone: RoaringBitmap::new(),
+        }
     }
 
     /// Its definition.
@@ -158,23 +163,30 @@ impl Index {
         self.all.iter().map(|id| (self.doc(id).slot(), self.doc(id).key()))
     }
 
-    /// The tags of a field, of the documents that `may_read` allows.
-    ///
-    /// # Errors
-    /// It is no field of tags.
-    pub fn tags(&self, field: &[u8], may_read: &dyn Fn(&[u8]) -> bool) -> Result<Vec<Vec<u8>>, Error> {
-        let (at, field) = self.definition.field(field).ok_or_else(|| error!("No such field"))?;
-        let (Kind::Tag { .. }, Some(terms)) = (field.kind, self.terms(at)) else {
-            return Err(error!("Not a tag field"));
-        };
-        let visible = terms
-            .beginning_with(b"")
-            .filter(|(_, id)| terms.docs(*id).iter().any(|doc| may_read(self.doc(doc).key())));
-        Ok(visible.map(|(tag, _)| tag.to_vec()).collect())
+    #[inline]
+    pub(crate) fn find_doc(&self, id: DocId) -> Option<&Doc> {
+        self.docs.get(id)
     }
 
+    #[inline]
     pub(crate) fn doc(&self, id: DocId) -> &Doc {
-        &self.docs[id as usize]
+        self.find_doc(id).expect("the number is in use")
+    }
+
+    /// Whether a number that was in use has another document than at `version`, or none.
+    #[inline]
+    pub(crate) fn has_changed(&self, id: DocId, version: u64) -> bool {
+        self.changes[(id / GROUP) as usize] > version
+            && self.find_doc(id).is_none_or(|doc| doc.changed > version)
+    }
+
+    /// Adds the next few documents that were there at `version` and have changed since. Returns where to go on.
+    pub(crate) fn add_changed(&self, version: u64, from: DocId, docs: &mut RoaringBitmap) -> Option<DocId> {
+        let later = self.changes.get((from / GROUP) as usize..).filter(|_| self.version > version)?;
+        let start = from + GROUP * later.iter().position(|changed| *changed > version)? as DocId;
+        let is_changed = |doc: &Doc| doc.added <= version && doc.changed > version;
+        docs.extend((start..start + GROUP).filter(|id| self.find_doc(*id).is_some_and(is_changed)));
+        Some(start + GROUP)
     }
 
     pub(crate) fn id_of(&self, key: &[u8]) -> Option<DocId> {
@@ -199,11 +211,8 @@ impl Index {
         vectors
     }
 
-    /// Makes the index agree with a key.
+    /// Makes the index agree with a key that has one of its prefixes.
     pub(crate) fn refresh(&mut self, keys: &Keyspace, slot: Slot, key: &[u8], now_ms: u64) {
-        if !self.definition.covers(key) {
-            return;
-        }
         let read = Document::find(keys, self.definition.is_json, slot, key, now_ms).and_then(|document| {
             let cells = document.cells(&self.definition, key).map_err(|Error(cause)| {
                 self.failures =
@@ -214,12 +223,7 @@ impl Index {
         let name = name_of(slot, key);
         match (self.ids.get(&name[..]).copied(), read) {
             (None, None) => {}
-            (Some(id), None) => {
-                self.set(id, self.columns.iter().map(|_| Cell::Missing).collect(), None);
-                self.ids.remove(&std::mem::take(&mut self.docs[id as usize]).name);
-                self.all.remove(id);
-                self.free.push(id);
-            }
+            (Some(id), None) => _ = self.gone.insert(id),
             (id, Some((cells, valid_until_ms))) => {
                 let id = id.unwrap_or_else(|| self.add(name[..].into()));
                 self.set(id, cells, valid_until_ms);
@@ -228,19 +232,33 @@ impl Index {
     }
 
     fn add(&mut self, name: Name) -> DocId {
-        let id = self.free.pop().unwrap_or_else(|| {
-            self.docs.push(Doc::default());
-            self.docs.len() as DocId - 1
-        });
-        self.docs[id as usize] = Doc { name: name.clone(), added: self.version + 1, ..Doc::default() };
+        // So removal keeps up with any writer.
+        self.remove_gone();
+        let id = self.docs.add(Doc { name: name.clone(), added: self.version + 1, ..Doc::default() });
+        self.changes.resize(self.changes.len().max((id / GROUP) as usize + 1), 0);
         self.ids.insert(name, id);
         self.all.insert(id);
         id
     }
 
+    pub(crate) fn has_gone(&self) -> bool {
+        !self.gone.is_empty()
+    }
+
+    /// Removes a document whose key is gone. Returns false if there is none.
+    pub(crate) fn remove_gone(&mut self) -> bool {
+        // The lowest is the first in its blocks of postings.
+        let Some(id) = self.gone.min() else { return false };
+        self.set(id, self.columns.iter().map(|_| Cell::Missing).collect(), None);
+        self.ids.remove(&self.docs.remove(id).expect("the number is in use").name);
+        self.all.remove(id)
+    }
+
     fn set(&mut self, id: DocId, cells: Vec<Cell>, valid_until_ms: Option<u64>) {
         self.version += 1;
-        let (doc, mut length, mut peak) = (&mut self.docs[id as usize], 0, 0);
+        self.gone.remove(id);
+        let (doc, mut length, mut peak) = (self.docs.get_mut(id).expect("the number is in use"), 0, 0);
+        (doc.changed, self.changes[(id / GROUP) as usize]) = (self.version, self.version);
         if let Some(at_ms) = std::mem::replace(&mut doc.valid_until_ms, valid_until_ms) {
             self.timed.remove(&(at_ms, id));
         }
@@ -271,73 +289,41 @@ impl Index {
         (doc.length, doc.peak) = (length, peak);
     }
 
-    pub(crate) fn doubt_slot(&mut self, slot: Slot) {
-        self.doubted.set(slot, true);
-        self.is_complete = false;
-        self.scanning.take_if(|(scanned, _)| *scanned == slot);
-    }
-
-    pub(crate) fn doubt_all_slots(&mut self) {
-        (self.doubted, self.is_complete, self.scanning) = (SlotSet::full(), false, None);
-    }
-
-    /// Whether it has read all slots.
-    pub fn is_complete(&self) -> bool {
-        self.is_complete
-    }
-
-    /// The number of keys in the slots that it has still to read.
-    pub(crate) fn unread_keys(&self, keys: &Keyspace) -> usize {
-        let slots = self.doubted.iter().chain(self.scanning.as_ref().map(|(slot, _)| *slot));
-        slots.map(|slot| keys.slot_len(slot)).sum()
-    }
-
-    /// Reads a few keys that have expired, or that are in a slot in doubt. Returns false if there are none, so that the
-    /// index agrees with the keys. [`crate::Indexes::catch_up`] must come first.
-    pub fn scan(&mut self, keys: &Keyspace, now_ms: u64) -> bool {
-        if let Some((_, id)) = self.timed.first().copied().filter(|(at_ms, _)| *at_ms <= now_ms) {
-            let doc = self.doc(id).clone();
-            self.refresh(keys, doc.slot(), doc.key(), now_ms);
-            return true;
+    /// Like [`Index::refresh`], but only if the key is no document yet.
+    pub(crate) fn adopt(&mut self, keys: &Keyspace, slot: Slot, key: &[u8], now_ms: u64) {
+        if self.ids.get(&name_of(slot, key)[..]).is_none_or(|id| self.gone.contains(*id)) {
+            self.refresh(keys, slot, key, now_ms);
         }
-        let Some((slot, scan)) = self.scanning.take().or_else(|| self.begin_slot(keys)) else { return false };
-        let next = match scan {
-            Scan::Documents(start) => match self.first_name(&start) {
-                Some(mut name) => {
-                    self.refresh(keys, slot, &name[2..], now_ms);
-                    name.push(0);
-                    Some(Scan::Documents(name))
-                }
-                None => Some(Scan::Keys(0)),
-            },
-            Scan::Keys(cursor) => {
-                let mut refresh = |entry: &store::Entry| self.refresh(keys, slot, entry.key(), now_ms);
-                Some(keys.scan_slot(slot, cursor, &mut refresh)).filter(|next| *next != 0).map(Scan::Keys)
-            }
-        };
-        self.scanning = next.map(|next| (slot, next));
-        true
     }
 
-    /// The first name from `start` on, in the same slot.
-    fn first_name(&self, start: &[u8]) -> Option<Bytes> {
-        let (name, _) = self.ids.range::<[u8], _>((Bound::Included(start), Bound::Unbounded)).next()?;
-        (name[..2] == start[..2]).then(|| name[..].into())
-    }
-
-    /// The next slot in doubt that has keys or documents.
-    fn begin_slot(&mut self, keys: &Keyspace) -> Option<(Slot, Scan)> {
-        let mut from = 0;
-        while let Some(slot) = self.doubted.next(from) {
-            self.doubted.set(slot, false);
-            from = slot.index();
-            let start = slot.number().to_be_bytes();
-            if keys.slot_len(slot) > 0 || !self.ids.is_empty() && self.first_name(&start).is_some() {
-                return Some((slot, Scan::Documents(name_of(slot, b""))));
-            }
+    /// Reads the first document from the name `start` on again, if it is in one of `slots`. Returns where to go on.
+    pub(crate) fn recheck(
+        &mut self,
+        keys: &Keyspace,
+        slots: &SlotSet,
+        start: &[u8],
+        now_ms: u64,
+    ) -> Option<Bytes> {
+        let (_, id) = self.ids.range::<[u8], _>((Bound::Included(start), Bound::Unbounded)).next()?;
+        let doc = self.doc(*id).clone();
+        if !slots.contains(doc.slot()) {
+            return Some(name_of(slots.next(doc.slot().index())?, b""));
         }
-        self.is_complete = true;
-        None
+        self.refresh(keys, doc.slot(), doc.key(), now_ms);
+        Some(doc.name.iter().copied().chain([0]).collect())
+    }
+
+    /// Removes a document that is gone, or reads one again that has expired. Returns false if there is none.
+    pub(crate) fn settle(&mut self, keys: &Keyspace, now_ms: u64) -> bool {
+        match self.timed.first() {
+            Some((at_ms, id)) if *at_ms <= now_ms && !self.has_gone() => {
+                let doc = self.doc(*id).clone();
+                self.refresh(keys, doc.slot(), doc.key(), now_ms);
+                self.remove_gone();
+                true
+            }
+            _ => self.remove_gone(),
+        }
     }
 
     /// The number of vectors that are not in their graph yet. Until then each search compares them one by one.
@@ -346,10 +332,6 @@ impl Index {
             if let Values::Vectors(vectors) = &column.values { vectors.unlinked().len() } else { 0 }
         };
         self.columns.iter().map(count).sum()
-    }
-
-    pub(crate) fn has_work(&self) -> bool {
-        !self.is_complete() || self.unlinked_vectors() > 0
     }
 
     pub(crate) fn link_vector(&mut self) {
@@ -363,9 +345,9 @@ impl Index {
     /// Frees a small part of a dropped index. Returns true if the rest can be dropped quickly.
     pub(crate) fn drain(&mut self) -> bool {
         const COUNT: usize = 64;
-        let mut is_empty = self.docs.is_empty();
-        for _ in 0..COUNT {
-            (_, _, _) = (self.ids.pop_last(), self.docs.pop(), self.timed.pop_last());
+        let mut is_empty = self.ids.is_empty();
+        for _ in 0..COUNT.div_ceil(self.columns.len()) {
+            (_, _, _) = (self.ids.pop_last(), self.docs.drain(), self.timed.pop_last());
             for column in &mut self.columns {
                 is_empty &= match &mut column.values {
                     Values::Terms(terms) => terms.drain(),

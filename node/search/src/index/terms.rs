@@ -1,135 +1,143 @@
 //! The column of a field of words or tags.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
-use std::sync::Arc;
-
-use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
 use super::DocId;
-use super::rows::slot_of;
+use super::dictionary::{Dictionary, head};
+use super::packed::Ascending;
+use super::postings::Term;
+use super::table::Table;
 use crate::text::{Bytes, Language, STEMMED_MIN};
 
-/// The number of a word or a tag within its column.
+/// The number of a word or a tag within its column. It is used again when no document has the term.
 pub(crate) type TermId = u32;
 
-/// It stands between the words of two texts, so that no phrase spans them.
-pub(crate) const GAP: TermId = TermId::MAX;
+/// A field may have several texts, and no phrase spans them. The places of each begin at a multiple of this.
+pub(crate) const TEXT_PLACES: u64 = 1 << 30;
 
-#[derive(Default)]
-struct Term {
-    text: Arc<[u8]>,
-    docs: RoaringBitmap,
-}
+/// All places of a field are below this.
+pub(crate) const FIELD_PLACES: u64 = 1 << 54;
 
 #[derive(Default)]
 pub(crate) struct Terms {
-    ids: BTreeMap<Arc<[u8]>, TermId>,
-    terms: Vec<Term>,
-    free: Vec<TermId>,
-    /// The terms of each document, in their order. Phrases and frequencies are read from these.
-    sequences: Vec<SmallVec<[TermId; 4]>>,
+    pub(crate) ids: Dictionary,
+    terms: Table<Term>,
+    count: u64,
+    /// The different terms of each document, as [`Ascending`].
+    of_docs: Table<SmallVec<[u8; 8]>>,
+    /// Tags have none.
+    has_places: bool,
     /// `None` without stemming.
     language: Option<Language>,
-    /// For a stem: the other words that have it.
-    forms: BTreeMap<Bytes, SmallVec<[TermId; 4]>>,
+    /// The words that differ from their stem, by [`form_name`].
+    forms: Dictionary,
 }
 
-fn sorted(sequence: &[TermId]) -> SmallVec<[TermId; 16]> {
-    let mut ids: SmallVec<_> = sequence.iter().copied().filter(|id| *id != GAP).collect();
-    ids.sort_unstable();
-    ids
+/// Only UTF-8 is stemmed, and that never has the byte between the two.
+fn form_name(stem: &[u8], word: &[u8]) -> Bytes {
+    stem.iter().chain(&[0xFF]).chain(word).copied().collect()
 }
 
 impl Terms {
-    pub(super) fn new(language: Option<Language>) -> Terms {
-        Terms { language, ..Terms::default() }
+    pub(super) fn of_words(language: Option<Language>) -> Terms {
+        Terms { language, has_places: true, ..Terms::default() }
     }
 
     /// The number of different terms.
     pub(crate) fn count(&self) -> u64 {
-        self.ids.len() as u64
+        self.count
     }
 
     /// Replaces the terms of a document. Returns their number, and how often the most frequent one occurs.
     pub(super) fn set(&mut self, doc: DocId, terms: &[Option<Bytes>]) -> (u32, u32) {
-        let sequence: SmallVec<_> =
-            terms.iter().map(|term| term.as_ref().map_or(GAP, |term| self.intern(term))).collect();
-        let new = sorted(&sequence);
-        let old = sorted(&std::mem::replace(slot_of(&mut self.sequences, doc), sequence));
-        let only_in = |one: &[TermId], other: &[TermId]| {
-            Vec::from_iter(
-                one.chunk_by(TermId::eq).map(|run| run[0]).filter(|id| other.binary_search(id).is_err()),
-            )
+        let (mut sorted, mut place) = (Vec::with_capacity(terms.len()), 0u64);
+        for term in terms {
+            sorted.extend(term.as_ref().map(|text| ((head(text), &text[..]), place)));
+            let ends_text = term.is_none() && place < FIELD_PLACES / 2;
+            place = if ends_text { place.next_multiple_of(TEXT_PLACES) } else { place + 1 };
+        }
+        sorted.sort_unstable();
+        let runs = || sorted.chunk_by(|one, other| one.0 == other.0);
+        let mut ids = Vec::from_iter(runs().map(|run| self.intern(run[0].0.1)));
+        self.prefetch(&ids);
+        let (buffer, mut peak) = (&mut Vec::new(), 0);
+        for (run, id) in runs().zip(&ids) {
+            let places = run.iter().filter(|_| self.has_places).map(|(_, place)| *place);
+            let places = Ascending::write(buffer, places);
+            self.terms.get_mut(*id).expect("it was just looked up").set(doc, Some(places));
+            peak = peak.max(run.len());
+        }
+        ids.sort_unstable();
+        let lost = Vec::from_iter(self.of(doc).filter(|id| ids.binary_search(id).is_err()));
+        self.prefetch(&lost);
+        lost.into_iter().for_each(|id| self.remove(id, doc));
+        match Ascending::write(buffer, ids.into_iter().map(u64::from)).0 {
+            [] => self.of_docs.remove(doc),
+            packed => self.of_docs.insert(doc, SmallVec::from_slice(packed)),
         };
-        only_in(&new, &old).into_iter().for_each(|id| _ = self.terms[id as usize].docs.insert(doc));
-        only_in(&old, &new).into_iter().for_each(|id| self.remove(id, doc));
-        (new.len() as u32, new.chunk_by(TermId::eq).map(<[TermId]>::len).max().unwrap_or(0) as u32)
+        (sorted.len() as u32, peak as u32)
     }
 
-    fn other_stem(&self, word: &[u8]) -> Option<Bytes> {
-        self.language
-            .filter(|_| word.len() >= STEMMED_MIN)
-            .map(|language| language.stem(word))
-            .filter(|stem| **stem != *word)
+    /// The terms of a document are all over the memory. This way the CPU waits for many of them at once.
+    fn prefetch(&self, ids: &[TermId]) {
+        ids.iter().filter_map(|id| self.get(*id)).for_each(|term| base::prefetch::read(term));
+        ids.iter().filter_map(|id| self.get(*id)).for_each(Term::prefetch);
     }
 
     fn intern(&mut self, text: &[u8]) -> TermId {
         if let Some(id) = self.ids.get(text) {
-            return *id;
+            return id;
         }
-        let (id, text) = (self.free.pop().unwrap_or(self.terms.len() as TermId), Arc::<[u8]>::from(text));
-        if let Some(stem) = self.other_stem(&text) {
-            self.forms.entry(stem).or_default().push(id);
-        }
-        slot_of(&mut self.terms, id).text = text.clone();
+        let stem = self.language.filter(|_| text.len() >= STEMMED_MIN).map(|language| language.stem(text));
+        let stem = stem.filter(|stem| **stem != *text && !stem.is_empty());
+        let id = self.terms.add(Term::new(text, stem.as_deref()));
         self.ids.insert(text, id);
+        self.count += 1;
+        if let Some(stem) = stem {
+            self.forms.insert(&form_name(&stem, text), id);
+        }
         id
     }
 
     fn remove(&mut self, id: TermId, doc: DocId) {
-        let term = &mut self.terms[id as usize];
-        term.docs.remove(doc);
-        if !term.docs.is_empty() {
-            return;
-        }
-        let text = std::mem::take(term).text;
-        self.ids.remove(&text);
-        self.free.push(id);
-        if let Some(stem) = self.other_stem(&text)
-            && let Some(mut forms) = self.forms.remove(&stem)
-        {
-            forms.retain(|form| *form != id);
-            self.forms.extend((!forms.is_empty()).then_some((stem, forms)));
+        let term = self.terms.get_mut(id).expect("the document has it");
+        term.set(doc, None);
+        if term.is_unused() {
+            self.ids.remove(term.text());
+            self.count -= 1;
+            if let Some(stem) = term.stem() {
+                self.forms.remove(&form_name(stem, term.text()));
+            }
+            self.terms.remove(id);
         }
     }
 
-    pub(crate) fn id_of(&self, text: &[u8]) -> Option<TermId> {
-        self.ids.get(text).copied()
+    /// `None` if no document has it any more.
+    #[inline]
+    pub(crate) fn get(&self, id: TermId) -> Option<&Term> {
+        self.terms.get(id)
+    }
+
+    pub(super) fn last_id(&self) -> Option<TermId> {
+        self.terms.last()
+    }
+
+    /// The different terms of a document.
+    pub(crate) fn of(&self, doc: DocId) -> impl Iterator<Item = TermId> {
+        Ascending(self.of_docs.get(doc).map_or(&[], |packed| packed)).iter().map(|id| id as TermId)
     }
 
     /// The words with this stem, including the stem itself. There are none without stemming.
     pub(crate) fn with_stem(&self, stem: &[u8]) -> impl Iterator<Item = TermId> {
-        self.forms.get(stem).into_iter().flatten().copied().chain(self.language.and(self.id_of(stem)))
-    }
-
-    pub(crate) fn beginning_with(&self, prefix: &[u8]) -> impl Iterator<Item = (&[u8], TermId)> {
-        let later = self.ids.range::<[u8], _>((Bound::Included(prefix), Bound::Unbounded));
-        later.map(|(text, id)| (&text[..], *id)).take_while(move |(text, _)| text.starts_with(prefix))
-    }
-
-    pub(crate) fn docs(&self, id: TermId) -> &RoaringBitmap {
-        &self.terms[id as usize].docs
-    }
-
-    pub(crate) fn sequence(&self, doc: DocId) -> &[TermId] {
-        self.sequences.get(doc as usize).map_or(&[], |sequence| sequence)
+        self.language
+            .and_then(|_| self.ids.get(stem))
+            .into_iter()
+            .chain(self.forms.beginning_with(form_name(stem, b"")))
     }
 
     /// Frees a few allocations. Returns true if there were none.
     pub(super) fn drain(&mut self) -> bool {
-        (_, _) = (self.ids.pop_last(), self.forms.pop_last());
-        self.terms.pop().is_none() & self.sequences.pop().is_none()
+        self.terms.last().and_then(|last| self.terms.get_mut(last)).is_none_or(Term::drain)
+            && self.terms.drain() & self.of_docs.drain() & self.ids.drain() & self.forms.drain()
     }
 }

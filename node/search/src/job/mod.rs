@@ -3,11 +3,21 @@
 //! A job first finds candidates in the columns, and then visits them in steps. Keys may change between steps. Each
 //! document is then judged as it is when its turn comes, and one that is added meanwhile is not seen.
 //!
-//! - `matcher`: which documents match. `score`: how well. `near`: KNN and ranges of vectors.
+//! - `matcher`: which documents match, and how well. It leads through the next four.
+//! - `expand`: looks up the words. `select`, `phrase`: find the candidates. `score`: scores them.
+//! - `single`: judges one document. `near`: KNN and ranges of vectors.
+//! - `pace`: cuts work into steps.
 
+mod expand;
 mod matcher;
 mod near;
+mod pace;
+mod phrase;
 mod score;
+mod select;
+mod single;
+#[cfg(test)]
+mod tests;
 
 use std::cell::LazyCell;
 use std::cmp::Ordering;
@@ -16,17 +26,20 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use roaring::RoaringBitmap;
 pub use score::Statistics;
+use smallvec::SmallVec;
 use store::Keyspace;
 
 use crate::Result;
 use crate::document::Document;
 use crate::index::{DocId, Index};
-use crate::job::matcher::{EFFORT_MAX, Matcher};
+use crate::job::matcher::Matcher;
+use crate::job::pace::{Pace, Step, Stop};
+use crate::job::score::Formula;
 use crate::request::{Origin, Output, Request};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
-/// The number of documents that a step visits. It is less for a long query.
+/// The number of documents that a step visits.
 const STEP: usize = 64;
 
 /// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
@@ -151,8 +164,7 @@ impl Eq for Hit {}
 /// The state of a search on one core. It shares no memory with the index.
 pub struct Job {
     matcher: Matcher,
-    /// The versions of the index at the beginning, and for which `matcher` was made.
-    versions: (u64, u64),
+    has_candidates: bool,
     /// What is left to visit: first these, from the end, and then the candidates from `next` on.
     first: Vec<DocId>,
     candidates: RoaringBitmap,
@@ -171,50 +183,57 @@ pub struct Job {
 }
 
 impl Job {
-    /// Finds the candidates. Also returns what scores need to know of this core.
-    ///
-    /// # Errors
-    /// The words of the query stand for too many terms.
-    pub fn begin(scope: Scope<'_>) -> Result<(Job, Statistics)> {
-        let (query, version) = (&scope.request.query, scope.index.version);
-        let matcher = Matcher::new(scope)?;
-        let (candidates, is_exact) = matcher.candidates(scope, &query.root, None, &mut { EFFORT_MAX });
-        let keeps = match (&query.nearest, &scope.request.output) {
+    /// A job that sees the documents which the index has now.
+    pub fn new(scope: Scope<'_>) -> Job {
+        let keeps = match (&scope.request.query.nearest, &scope.request.output) {
             (Some(nearest), _) => Some(nearest.count),
             (None, Output::Page(page)) => Some(if page.count == 0 { 0 } else { page.offset + page.count }),
             (None, Output::Stages(_)) => None,
         };
-        let (statistics, is_exact) = (Statistics::of(scope, &matcher), is_exact && scope.may_read.is_none());
-        let (versions, first, hits) = ((version, version), Vec::new(), BinaryHeap::new());
-        let mut job = Job {
-            matcher,
-            versions,
-            first,
-            candidates,
+        Job {
+            matcher: Matcher::new(scope),
+            has_candidates: false,
+            first: Vec::new(),
+            candidates: RoaringBitmap::new(),
             next: 0,
-            is_exact,
+            is_exact: false,
             keeps,
-            hits,
+            hits: BinaryHeap::new(),
             bytes: 0,
             reported_bytes: 0,
             is_done: false,
             total: 0,
-        };
-        if let Some(nearest) = &query.nearest {
-            job.narrow_by_graph(scope, nearest);
-        } else if keeps == Some(0) && is_exact {
-            job.total = std::mem::take(&mut job.candidates).len();
         }
-        Ok((job, statistics))
     }
 
+    /// Looks up the words of the query for a step, and further ones as long as `goes_on` says so. In the end it returns
+    /// what scores need to know of this core.
+    ///
+    /// # Errors
+    /// The words stand for too many terms.
+    pub fn prepare(
+        &mut self,
+        scope: Scope<'_>,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<Option<Statistics>> {
+        Pace::run(goes_on, |pace| self.matcher.statistics(scope, pace))
+    }
+
+    /// A new job that is prepared without a pause.
+    ///
+    /// # Errors
+    /// As for [`Job::prepare`].
+    pub fn begin(scope: Scope<'_>) -> Result<(Job, Statistics)> {
+        let mut job = Job::new(scope);
+        job.prepare(scope, &mut || true).map(|statistics| (job, statistics.unwrap_or_default()))
+    }
+
+    /// Whether a candidate is a result.
     #[inline]
     fn accepts(&self, scope: Scope<'_>, id: DocId) -> bool {
         self.is_exact
-            || scope.index.all.contains(id)
-                && scope.index.doc(id).added <= self.versions.0
+            || self.matcher.matches(scope, id)
                 && scope.may_read.is_none_or(|may_read| may_read(scope.index.doc(id).key()))
-                && self.matcher.matches(scope, &scope.request.query.root, id)
     }
 
     /// Whether it has visited all candidates.
@@ -232,38 +251,11 @@ impl Job {
         statistics: &Statistics,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<()> {
-        if !self.is_done && self.versions.1 != scope.index.version {
-            (self.matcher, self.versions.1, self.is_exact) =
-                (Matcher::new(scope)?, scope.index.version, false);
-        }
-        let step = match &scope.request.query.nearest {
-            Some(nearest) if self.is_exact => {
-                (VECTOR_STEP.1 / scope.request.query.targets[nearest.target].vector.len()).min(VECTOR_STEP.0)
-            }
-            _ => STEP,
-        };
-        let step = step.div_ceil(scope.request.query.cost);
-        let mut ids = Vec::with_capacity(step);
-        while !self.is_done {
-            ids.clear();
-            ids.extend((0..step).map_while(|_| self.first.pop()));
-            if ids.is_empty() {
-                // `extend` would ask for their number, which the bitmap counts each time.
-                self.candidates
-                    .range(self.next..)
-                    .take(base::probe::limit(step, 2))
-                    .for_each(|id| ids.push(id));
-                self.next = ids.last().map_or(self.next, |last| last + 1);
-            }
-            self.is_done = self.first.is_empty() && self.candidates.max().is_none_or(|last| last < self.next);
-            ids.retain(|id| self.accepts(scope, *id));
-            match &scope.request.query.nearest {
-                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids)?,
-                None => self.visit(scope, statistics, &ids)?,
-            }
-            if self.keeps.is_none() && self.bytes > BATCH_BYTES || !goes_on() {
-                break;
-            }
+        if !self.is_done {
+            Pace::run(goes_on, |pace| {
+                self.find_candidates(scope, pace)?;
+                self.visit_candidates(scope, statistics, pace)
+            })?;
         }
         if self.keeps.is_some_and(|keeps| keeps <= LOADED_LATE_MAX) {
             let mut hits = std::mem::take(&mut self.hits).into_vec();
@@ -271,6 +263,65 @@ impl Job {
             self.hits = hits.into();
         }
         Ok(())
+    }
+
+    fn find_candidates(&mut self, scope: Scope<'_>, pace: &mut Pace<'_>) -> Step {
+        self.matcher.resume(scope, pace)?;
+        let are_new = !self.has_candidates;
+        if are_new {
+            (self.candidates, self.has_candidates) = (self.matcher.candidates(scope, pace)?, true);
+        }
+        self.is_exact = self.matcher.is_exact(scope) && scope.may_read.is_none();
+        match &scope.request.query.nearest {
+            Some(nearest) if are_new => self.narrow_by_graph(scope, nearest),
+            None if are_new && self.keeps == Some(0) && self.is_exact => {
+                self.total = std::mem::take(&mut self.candidates).len()
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn visit_candidates(&mut self, scope: Scope<'_>, statistics: &Statistics, pace: &mut Pace<'_>) -> Step {
+        let query = &scope.request.query;
+        let step = match &query.nearest {
+            // Each of the nearest is scored alone.
+            Some(_) if scope.request.scorer.is_some() => STEP.div_ceil(query.cost),
+            Some(nearest) => (VECTOR_STEP.1 / query.targets[nearest.target].vector.len()).min(VECTOR_STEP.0),
+            None => STEP,
+        };
+        let (mut ids, end) = (Vec::with_capacity(step), self.candidates.max());
+        loop {
+            ids.clear();
+            ids.extend((0..step).map_while(|_| self.first.pop()));
+            if ids.is_empty() {
+                let last = self.matcher.score_ahead(
+                    Formula { scope, statistics },
+                    &self.candidates,
+                    self.next,
+                    pace,
+                )?;
+                for id in self.candidates.range(self.next..).take(base::probe::limit(step, 2)) {
+                    ids.push(id);
+                    self.next = id + 1;
+                    if id >= last || self.matcher.is_single(scope, id) {
+                        break;
+                    }
+                }
+            }
+            self.is_done = self.first.is_empty() && end.is_none_or(|end| end < self.next);
+            ids.retain(|id| self.accepts(scope, *id));
+            match &query.nearest {
+                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids)?,
+                None => self.visit(scope, statistics, &ids)?,
+            }
+            if self.is_done {
+                return Ok(());
+            } else if self.keeps.is_none() && self.bytes > BATCH_BYTES {
+                return Err(Stop::Paused);
+            }
+            pace.end_step()?;
+        }
     }
 
     fn load(&mut self, scope: Scope<'_>, hit: &mut Hit) -> Result<()> {
@@ -291,12 +342,20 @@ impl Job {
 
     fn visit(&mut self, scope: Scope<'_>, statistics: &Statistics, ids: &[DocId]) -> Result<()> {
         self.total += ids.len() as u64;
-        if self.keeps != Some(0) {
-            ids.iter().for_each(|id| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
-            for id in ids {
-                let score = self.matcher.score(scope, statistics, *id);
-                self.offer(scope, *id, scope.rank(*id, score), score)?;
-            }
+        if self.keeps == Some(0) {
+            return Ok(());
+        }
+        // Most documents lose by their score alone, and their keys need not be read.
+        let is_by_score =
+            matches!(&scope.request.output, Output::Page(page) if page.order.is_none() && page.is_descending);
+        let least = self.worst().filter(|_| is_by_score).map_or(f64::NEG_INFINITY, |worst| worst.score);
+        let scored = ids.iter().map(|id| (*id, self.matcher.score(scope, statistics, *id)));
+        let good = SmallVec::<[_; STEP]>::from_iter(
+            scored.filter(|(_, score)| score.partial_cmp(&least) != Some(Ordering::Less)),
+        );
+        good.iter().for_each(|(id, _)| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
+        for (id, score) in good {
+            self.offer(scope, id, scope.rank(id, score), score)?;
         }
         Ok(())
     }

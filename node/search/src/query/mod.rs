@@ -14,7 +14,7 @@ use std::ops::RangeInclusive;
 
 pub(crate) use fields::{circle, range};
 pub(crate) use parse::{Context, parse};
-pub(crate) use pattern::Pattern;
+pub(crate) use pattern::{Pattern, Sieve, Verdict};
 
 use crate::index::Probe;
 use crate::schema::VectorOptions;
@@ -31,6 +31,7 @@ pub(crate) struct Query {
     pub(crate) nearest: Option<Nearest>,
 }
 
+#[derive(Clone)]
 pub(crate) enum Node {
     /// Without children it matches all documents.
     And(Vec<Node>),
@@ -91,6 +92,7 @@ pub(crate) struct Nearest {
 }
 
 /// The places within some distance of one.
+#[derive(Clone)]
 pub(crate) struct Circle {
     longitude: f64,
     latitude: f64,

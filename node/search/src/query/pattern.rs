@@ -1,5 +1,8 @@
 //! What a word or a tag of a query matches.
 
+use memchr::memmem::Finder;
+
+use crate::index::head;
 use crate::text::Bytes;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,33 +33,140 @@ impl Pattern {
         }
     }
 
-    /// What all matching terms begin with.
-    pub(crate) fn prefix(&self) -> &[u8] {
-        match self {
-            Pattern::Prefix(text) => text,
-            Pattern::Wildcard(pattern) => {
-                pattern.split(|byte| b"*?\\".contains(byte)).next().unwrap_or_default()
+    /// Without the marks around it.
+    pub(crate) fn text(&self) -> &[u8] {
+        use Pattern::*;
+        let (Exact(text)
+        | Stemmed(text, _)
+        | Prefix(text)
+        | Suffix(text)
+        | Infix(text)
+        | Wildcard(text)
+        | Fuzzy(text, _)) = self;
+        text
+    }
+}
+
+/// How a term compares with a pattern, and what that says about the terms after it.
+#[derive(PartialEq)]
+pub(crate) enum Verdict {
+    Matches,
+    Differs,
+    /// No term matches from this one up to that text.
+    NoneBefore(Bytes),
+    NoMore,
+}
+
+/// A pattern that is prepared for searching sorted terms.
+pub(crate) struct Sieve {
+    pattern: Pattern,
+    prefix_len: usize,
+    /// What all matching terms contain.
+    literal: Option<Box<Finder<'static>>>,
+    /// For a fuzzy word: its characters, after [`EDITS_MAX`] zeros.
+    characters: Vec<Character>,
+}
+
+/// The largest edit distance.
+const EDITS_MAX: usize = 3;
+
+/// The bytes of a character at the top, and their number at the bottom. So it has the order of its bytes, and is not zero.
+type Character = u64;
+
+/// The first byte alone decides on the length, so texts with the same beginning are split alike, even if they are no UTF-8.
+fn characters(mut text: &[u8]) -> impl Iterator<Item = Character> {
+    std::iter::from_fn(move || {
+        let len = (text.first()?.leading_ones() as usize).clamp(1, 4).min(text.len());
+        Some(head(text.split_off(..len)?) | len as u64)
+    })
+}
+
+impl Sieve {
+    /// `None` for a word that can be looked up.
+    pub(crate) fn of(pattern: &Pattern) -> Option<Sieve> {
+        let (prefix_len, literal, characters) = match pattern {
+            Pattern::Exact(_) | Pattern::Stemmed(..) => return None,
+            Pattern::Prefix(text) => (text.len(), None, Vec::new()),
+            Pattern::Suffix(text) | Pattern::Infix(text) => (0, Some(&text[..]), Vec::new()),
+            Pattern::Wildcard(text) => {
+                let mut parts = text.split(|byte| b"*?\\".contains(byte));
+                (parts.next().map_or(0, <[u8]>::len), parts.max_by_key(|part| part.len()), Vec::new())
             }
-            _ => b"",
-        }
+            Pattern::Fuzzy(text, _) => {
+                (0, None, [0; EDITS_MAX].into_iter().chain(characters(text)).collect())
+            }
+        };
+        let literal = literal.map(|literal| Box::new(Finder::new(literal).into_owned()));
+        Some(Sieve { pattern: pattern.clone(), prefix_len, literal, characters })
     }
 
-    /// Other forms of a stemmed word are not found this way.
-    pub(crate) fn matches(&self, term: &[u8]) -> bool {
-        match self {
-            Pattern::Exact(text) | Pattern::Stemmed(text, _) => **text == *term,
-            Pattern::Prefix(text) => term.starts_with(text),
+    /// What all matching terms begin with.
+    pub(crate) fn prefix(&self) -> &[u8] {
+        &self.pattern.text()[..self.prefix_len]
+    }
+
+    /// No term that ends before this place in `texts` matches.
+    #[inline]
+    pub(crate) fn find_literal(&self, texts: &[u8]) -> Option<usize> {
+        self.literal.as_ref().map_or(Some(0), |literal| literal.find(texts))
+    }
+
+    /// What it says about later terms holds only from [`Sieve::prefix`] on.
+    pub(crate) fn judge(&self, term: &[u8]) -> Verdict {
+        let matches = match &self.pattern {
+            Pattern::Fuzzy(_, most) => return self.judge_distance(term, *most),
+            _ if !term.starts_with(self.prefix()) => return Verdict::NoMore,
             Pattern::Suffix(text) => term.ends_with(text),
-            Pattern::Infix(text) => text.is_empty() || term.windows(text.len()).any(|part| *part == **text),
             Pattern::Wildcard(pattern) => matches_wildcard(pattern, term),
-            // A character has at most 4 bytes.
-            Pattern::Fuzzy(text, most) => {
-                text.len().abs_diff(term.len()) <= 4 * most
-                    && strsim::levenshtein(&String::from_utf8_lossy(text), &String::from_utf8_lossy(term))
-                        <= *most
+            _ => self.find_literal(term).is_some(),
+        };
+        if matches { Verdict::Matches } else { Verdict::Differs }
+    }
+
+    /// Runs a Levenshtein automaton. After `read` characters of the term, bit `i` of `states[edits]` says that they
+    /// differ by at most `edits` from the first `read + i - EDITS_MAX` characters of the word.
+    fn judge_distance(&self, term: &[u8], most: usize) -> Verdict {
+        let mut states: [u8; EDITS_MAX + 1] = std::array::from_fn(|edits| ((2 << edits) - 1) << EDITS_MAX);
+        let (mut rest, mut bytes_read) = (&self.characters[..], 0);
+        for character in characters(term) {
+            let near = &rest[..rest.len().min(2 * EDITS_MAX + 1)];
+            let equal = near.iter().rev().fold(0, |bits, own| bits << 1 | u8::from(*own == character));
+            let (old, mut edited) = (states, 0);
+            for (new, old) in states.iter_mut().zip(old) {
+                *new = (old & equal | edited) & ((1 << near.len()) - 1);
+                // One more edit replaces this character, drops it, or inserts another.
+                edited = old | old >> 1 | *new << 1;
             }
+            if states[most] == 0 {
+                // All edits are used up, so only a character of the word can follow what was read.
+                let possible =
+                    near.iter().enumerate().filter(|(at, own)| old[most] >> at & 1 == 1 && **own > character);
+                return next_text(&term[..bytes_read], possible.map(|(_, own)| *own).min());
+            }
+            (rest, bytes_read) = (&rest[1..], bytes_read + usize::from(character as u8));
+        }
+        if rest.len() <= 2 * EDITS_MAX && states[most] >> rest.len() & 1 == 1 {
+            Verdict::Matches
+        } else {
+            Verdict::Differs
         }
     }
+}
+
+/// Skips to `start` with a character after it, or else past all texts that begin with `start`.
+fn next_text(start: &[u8], character: Option<Character>) -> Verdict {
+    let mut text = Bytes::from_slice(start);
+    match (character, start.iter().rposition(|byte| *byte != 0xFF)) {
+        (Some(character), _) => {
+            text.extend_from_slice(&character.to_be_bytes()[..usize::from(character as u8)])
+        }
+        (None, Some(last)) => {
+            text.truncate(last + 1);
+            text[last] += 1;
+        }
+        (None, None) => return Verdict::NoMore,
+    }
+    Verdict::NoneBefore(text)
 }
 
 fn matches_wildcard(mut pattern: &[u8], mut term: &[u8]) -> bool {

@@ -156,8 +156,4 @@ impl Definition {
     pub(crate) fn field(&self, name: &[u8]) -> Option<(usize, &Field)> {
         self.fields.iter().enumerate().find(|(_, field)| field.name == name)
     }
-
-    pub(crate) fn covers(&self, key: &[u8]) -> bool {
-        self.prefixes.iter().any(|prefix| key.starts_with(prefix))
-    }
 }

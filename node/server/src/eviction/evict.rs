@@ -173,9 +173,13 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
     let (least_score, mut keys_left) = (score_of_siblings(core), own_candidates(core) / KEYS_PART + 1);
     let mut paid = debt;
     while before - counted_memory(core) < debt {
+        let mut steps = 1;
         if !core.data.garbage().is_empty() {
             probe::mark(Mark::EvictionFreesGarbage);
             core.data.garbage_mut().free_some(FREE_STEP);
+        } else if shrink_indexes(core) {
+            // A document with many words takes as long as a batch of keys.
+            steps = BATCH;
         } else if may_evict
             && keys_left > 0
             && find_candidate(core, 1).is_some_and(|score| score >= least_score)
@@ -187,7 +191,7 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
         } else {
             break;
         }
-        if must_stop() {
+        if (0..steps).any(|_| must_stop()) {
             paid = (before - counted_memory(core)).clamp(0, debt);
             break;
         }
@@ -199,6 +203,13 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
     // A sibling that has charged this core meanwhile has sent no message, because there was a debt already.
     core.eviction.is_due |= core.shared.memory.debt(core.env.index()) > 0;
     paid == debt
+}
+
+/// Frees a part of what the indexes keep for deleted keys, so that no other key is evicted for that memory.
+fn shrink_indexes(core: &mut Core) -> bool {
+    !core.data.indexes().is_unused()
+        && !core.loading.is_loading()
+        && core.data.update_indexes(core.env.now_ms(), |indexes, _| indexes.shrink())
 }
 
 impl Eviction {

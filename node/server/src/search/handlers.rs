@@ -78,9 +78,8 @@ pub fn info(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         complete(core, name, now_ms, || steps.next().is_some());
         let may_read = |key: &[u8]| user.may_use_unnamed_key(&command, &Args::new(words), key);
         let may_read = is_restricted.then_some::<KeyFilter<'_>>(&may_read);
-        let summary = core
-            .data
-            .update_indexes(now_ms, |indexes, keys| Some(Summary::of(indexes.get(name)?, keys, may_read)));
+        let summary =
+            core.data.update_indexes(now_ms, |indexes, keys| Summary::of(indexes, name, keys, may_read));
         Parcel::new(|| summary.clone())
     });
     let mut whole = Summary::default();

@@ -55,9 +55,9 @@ struct Stamp {
 type Stamps = SmallVec<[Stamp; 4]>;
 
 impl Stamp {
-    fn of(core: &Core) -> Stamp {
+    fn of(core: &Core, name: &[u8]) -> Stamp {
         let (slots, moves_keys) = (core.cluster.myself().slots.len(), core.cluster.has_open_slots());
-        Stamp { generation: core.data.indexes().generation(), slots, moves_keys }
+        Stamp { generation: core.data.indexes().generation(name), slots, moves_keys }
     }
 }
 
@@ -207,7 +207,7 @@ impl RunningSearch {
         if !complete_indexes(core, &cores, name, now_ms, slice_ns)? {
             return Ok(false);
         }
-        let stamps = Stamps::from_iter(core.visit_cores(&cores, |core| Stamp::of(core)));
+        let stamps = Stamps::from_iter(core.visit_cores(&cores, |core| Stamp::of(core, name)));
         let moves_keys = stamps.iter().any(|stamp| stamp.moves_keys);
         if self
             .attempt

@@ -55,10 +55,9 @@ pub(super) fn complete(
     loop {
         let is_full = is_far_over_limit(core);
         let progress = core.data.update_indexes(now_ms, |indexes, keys| {
-            let Some(index) = indexes.get_mut(name) else { return Progress::Complete };
-            if is_full && !index.is_complete() {
+            if is_full && !indexes.is_complete(name) {
                 Progress::OutOfMemory
-            } else if index.scan(keys, now_ms) {
+            } else if indexes.scan(name, keys, now_ms) {
                 Progress::Paused
             } else {
                 Progress::Complete

@@ -129,7 +129,7 @@ fn indexed_keys() -> (Keyspace, Indexes) {
     }
     indexes.define(&Vec::from_iter(SCHEMA.split(' '))).expect("it is valid");
     indexes.catch_up(&mut keys, 0);
-    while indexes.get_mut(b"i").expect("it was just defined").scan(&keys, 0) {}
+    while indexes.scan(b"i", &keys, 0) {}
     (keys, indexes)
 }
 
