@@ -6,15 +6,12 @@
 //! - `terms`: the column of TEXT and TAG. `numbers`: that of NUMERIC and GEO.
 //! - `dictionary`: the sorted terms. `postings`, `packed`: the documents of each, with its places in them.
 //! - `table`: what is kept by number. `union`: collects documents. `tags`: lists the tags of a field.
-//! - `vectors`, `graph`: that of VECTOR, and HNSW.
-//! - `rows`: a table that grows without being copied.
+//! - `vectors`: that of VECTOR, and HNSW.
 
 mod dictionary;
-mod graph;
 mod numbers;
 mod packed;
 mod postings;
-mod rows;
 mod table;
 mod tags;
 mod terms;

@@ -1,6 +1,6 @@
 //! A table with a row of equal length for each document. It grows by blocks, so it is never copied.
 
-use super::DocId;
+use crate::index::DocId;
 
 /// The size of a block in bytes, unless a row is longer.
 const BLOCK_BYTES: usize = 64 * 1024;

@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use base::Random;
 
-use super::DocId;
 use super::rows::{Rows, slot_of};
+use crate::index::DocId;
 use crate::schema::GraphOptions;
 
 const LEVELS_MAX: u8 = 16;

@@ -4,13 +4,16 @@
 //! error has a known bound, and the few documents that may be near enough are compared with the vectors in their keys.
 //! The results are exact, and the column takes half the memory of 32-bit floats.
 
+mod graph;
+mod rows;
+
 use multiversion::multiversion;
 use roaring::RoaringBitmap;
 
 use super::DocId;
-use super::graph::{Graph, Space};
-use super::rows::{Rows, slot_of};
 use crate::schema::{Metric, VectorOptions};
+use graph::{Graph, Space};
+use rows::{Rows, slot_of};
 
 /// The length of the integer vectors. Their product then fits into 32 bits, also after rounding.
 const LENGTH: f64 = 32_000.0;
