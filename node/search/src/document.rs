@@ -181,6 +181,12 @@ impl<'a> Document<'a> {
         Ok(cell)
     }
 
+    /// The vector in a field of a hash.
+    pub(crate) fn binary_vector(&self, source: &Source, options: &VectorOptions) -> Option<Vec<f64>> {
+        let Content::Hash(hash) = self.content else { return None };
+        self.with_field(hash, &source.identifier, |bytes| options.decode(bytes)).ok()??
+    }
+
     /// A value for a result; `None` if there is none.
     pub(crate) fn load(&self, source: &Source, form: Form) -> Result<Option<Scalar>> {
         let of_text = |text: &[u8]| match form {

@@ -1,5 +1,7 @@
 //! Tests on a few keyspaces that stand for cores.
 
+mod vectors;
+
 use std::collections::BTreeMap;
 
 use base::{Random, key_slot};

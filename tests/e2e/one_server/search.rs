@@ -129,6 +129,30 @@ fn the_memory_of_a_search_evicts_no_keys() {
 }
 
 #[test]
+fn eviction_frees_the_vectors_of_scattered_keys_and_then_stops() {
+    for algorithm in ["FLAT 6", "HNSW 10 M 2 EF_CONSTRUCTION 1"] {
+        let server = Server::start(1, &[]);
+        let client = &mut server.client();
+        expect(
+            client,
+            &format!("FT.CREATE i SCHEMA v VECTOR {algorithm} TYPE INT8 DIM 4000 DISTANCE_METRIC L2"),
+            "+OK",
+        );
+        // A key takes 4 KB, and 8 more in the index.
+        (0..600).for_each(|n| expect(client, &format!("HSET {n} v {n:04000}"), ":1"));
+        expect(client, "FT.SEARCH i * LIMIT 0 0", "*[:600]");
+        let limit = client.info("used_memory").parse::<u64>().unwrap() - 300 * 12_000;
+        expect(client, &format!("CONFIG SET maxmemory {limit} maxmemory-policy allkeys-random"), "+OK");
+        wait_until("the memory is free", || {
+            client.info("used_memory").parse::<u64>().unwrap() < limit + 500_000
+        });
+        expect(client, "SET a 1", "+OK");
+        let evicted: u64 = client.info("evicted_keys").parse().unwrap();
+        assert!(evicted < 450, "{algorithm}: {evicted}");
+    }
+}
+
+#[test]
 fn an_index_that_does_not_fit_waits_for_memory() {
     for cores in [1, 8] {
         let server = Server::start(cores, &[]);

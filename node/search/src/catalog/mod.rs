@@ -45,7 +45,7 @@ impl Members {
         let index = self.all.get_mut(&id)?;
         let result = change(index);
         self.shrinking.extend(index.has_gone().then_some(id));
-        self.linking.extend((index.unlinked_vectors() > 0).then_some(id));
+        self.linking.extend(index.has_graph_work().then_some(id));
         Some(result)
     }
 

@@ -33,7 +33,7 @@ use table::Table;
 pub use tags::TagCursor;
 pub(crate) use terms::{FIELD_PLACES, TEXT_PLACES, TermId, Terms};
 pub(crate) use union::Union;
-pub(crate) use vectors::{Probe, Vectors, exact_distance};
+pub(crate) use vectors::{Goal, Near, Probe, Vectors, Walk, exact_distance};
 
 use crate::Error;
 use crate::document::{Cell, Document};
@@ -131,7 +131,7 @@ impl Index {
                 Kind::Tag { .. } => Values::Terms(Terms::default()),
                 Kind::Numeric => Values::Numbers(Numbers::new(1)),
                 Kind::Geo => Values::Numbers(Numbers::new(2)),
-                Kind::Vector(options) => Values::Vectors(Box::new(Vectors::new(options))),
+                Kind::Vector(options) => Values::Vectors(Box::new(Vectors::new(options, definition.is_json))),
             };
             Column { values, present: RoaringBitmap::new() }
         });
@@ -326,15 +326,24 @@ impl Index {
     /// The number of vectors that are not in their graph yet. Until then each search compares them one by one.
     pub(crate) fn unlinked_vectors(&self) -> u64 {
         let count = |column: &Column| {
-            if let Values::Vectors(vectors) = &column.values { vectors.unlinked().len() } else { 0 }
+            if let Values::Vectors(vectors) = &column.values { vectors.unlinked() } else { 0 }
         };
         self.columns.iter().map(count).sum()
     }
 
+    /// Whether [`Index::link_vector`] has something to do.
+    pub(crate) fn has_graph_work(&self) -> bool {
+        self.columns
+            .iter()
+            .any(|column| matches!(&column.values, Values::Vectors(vectors) if vectors.has_work()))
+    }
+
     pub(crate) fn link_vector(&mut self) {
         for column in &mut self.columns {
-            if let Values::Vectors(vectors) = &mut column.values {
-                vectors.link_next();
+            if let Values::Vectors(vectors) = &mut column.values
+                && vectors.has_work()
+            {
+                return vectors.link_next();
             }
         }
     }

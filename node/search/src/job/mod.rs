@@ -33,17 +33,15 @@ use crate::Result;
 use crate::document::Document;
 use crate::index::{DocId, Index};
 use crate::job::matcher::Matcher;
+use crate::job::near::Sweep;
 use crate::job::pace::{Pace, Step, Stop};
 use crate::job::score::Formula;
-use crate::request::{Origin, Output, Request};
+use crate::request::{Origin, Output, Page, Request};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
 /// The number of documents that a step visits.
 const STEP: usize = 64;
-
-/// If a step only compares vectors, it visits more: at most this many, with at most this many elements in all.
-const VECTOR_STEP: (usize, usize) = (512, 256 * 1024);
 
 /// Up to this number of results, they are loaded only when the job pauses. Most are displaced before that.
 const LOADED_LATE_MAX: usize = 128;
@@ -97,8 +95,16 @@ impl<'a> Scope<'a> {
     fn load(self, hit: &mut Hit) -> Result<usize> {
         let (Some(id), loads) = (hit.unloaded.take(), &self.request.loads) else { return Ok(0) };
         let nearest = self.request.query.nearest.as_ref();
-        // The rank of a hit is this distance, which is slow to compute.
-        let is_known = |origin: &Origin| matches!(origin, Origin::Distance(target) if nearest.is_some_and(|nearest| nearest.target == *target));
+        // The rank of a hit may be a distance, which is slow to compute.
+        let ranked = match (nearest, &self.request.output) {
+            (Some(nearest), _) => Some(nearest.target),
+            (None, Output::Page(Page { order: Some(Origin::Distance(target)), .. })) => {
+                hit.rank.0.number().and(Some(*target))
+            }
+            _ => None,
+        };
+        let is_known =
+            |origin: &Origin| matches!(origin, Origin::Distance(target) if ranked == Some(*target));
         let document = LazyCell::new(|| self.document(id));
         hit.row.reserve_exact(loads.named.len().min(16));
         for (name, origin) in &loads.named {
@@ -165,8 +171,8 @@ impl Eq for Hit {}
 pub struct Job {
     matcher: Matcher,
     has_candidates: bool,
-    /// What is left to visit: first these, from the end, and then the candidates from `next` on.
-    first: Vec<DocId>,
+    /// How far KNN is. Another search visits the candidates from `next` on.
+    sweep: Sweep,
     candidates: RoaringBitmap,
     next: DocId,
     /// All candidates match.
@@ -193,7 +199,7 @@ impl Job {
         Job {
             matcher: Matcher::new(scope),
             has_candidates: false,
-            first: Vec::new(),
+            sweep: Sweep::default(),
             candidates: RoaringBitmap::new(),
             next: 0,
             is_exact: false,
@@ -254,7 +260,10 @@ impl Job {
         if !self.is_done {
             Pace::run(goes_on, |pace| {
                 self.find_candidates(scope, pace)?;
-                self.visit_candidates(scope, statistics, pace)
+                match &scope.request.query.nearest {
+                    Some(nearest) => self.visit_nearest(scope, statistics, nearest, pace),
+                    None => self.visit_candidates(scope, statistics, pace),
+                }
             })?;
         }
         if self.keeps.is_some_and(|keeps| keeps <= LOADED_LATE_MAX) {
@@ -272,49 +281,28 @@ impl Job {
             (self.candidates, self.has_candidates) = (self.matcher.candidates(scope, pace)?, true);
         }
         self.is_exact = self.matcher.is_exact(scope) && scope.may_read.is_none();
-        match &scope.request.query.nearest {
-            Some(nearest) if are_new => self.narrow_by_graph(scope, nearest),
-            None if are_new && self.keeps == Some(0) && self.is_exact => {
-                self.total = std::mem::take(&mut self.candidates).len()
-            }
-            _ => {}
+        if are_new && self.keeps == Some(0) && self.is_exact && scope.request.query.nearest.is_none() {
+            self.total = std::mem::take(&mut self.candidates).len();
         }
         Ok(())
     }
 
     fn visit_candidates(&mut self, scope: Scope<'_>, statistics: &Statistics, pace: &mut Pace<'_>) -> Step {
-        let query = &scope.request.query;
-        let step = match &query.nearest {
-            // Each of the nearest is scored alone.
-            Some(_) if scope.request.scorer.is_some() => STEP.div_ceil(query.cost),
-            Some(nearest) => (VECTOR_STEP.1 / query.targets[nearest.target].vector.len()).min(VECTOR_STEP.0),
-            None => STEP,
-        };
-        let (mut ids, end) = (Vec::with_capacity(step), self.candidates.max());
+        let (mut ids, end) = (Vec::with_capacity(STEP), self.candidates.max());
         loop {
             ids.clear();
-            ids.extend((0..step).map_while(|_| self.first.pop()));
-            if ids.is_empty() {
-                let last = self.matcher.score_ahead(
-                    Formula { scope, statistics },
-                    &self.candidates,
-                    self.next,
-                    pace,
-                )?;
-                for id in self.candidates.range(self.next..).take(base::probe::limit(step, 2)) {
-                    ids.push(id);
-                    self.next = id + 1;
-                    if id >= last || self.matcher.is_single(scope, id) {
-                        break;
-                    }
+            let last =
+                self.matcher.score_ahead(Formula { scope, statistics }, &self.candidates, self.next, pace)?;
+            for id in self.candidates.range(self.next..).take(base::probe::limit(STEP, 2)) {
+                ids.push(id);
+                self.next = id + 1;
+                if id >= last || self.matcher.is_single(scope, id) {
+                    break;
                 }
             }
-            self.is_done = self.first.is_empty() && end.is_none_or(|end| end < self.next);
+            self.is_done = end.is_none_or(|end| end < self.next);
             ids.retain(|id| self.accepts(scope, *id));
-            match &query.nearest {
-                Some(nearest) => self.visit_near(scope, statistics, nearest, &ids)?,
-                None => self.visit(scope, statistics, &ids)?,
-            }
+            self.visit(scope, statistics, &ids)?;
             if self.is_done {
                 return Ok(());
             } else if self.keeps.is_none() && self.bytes > BATCH_BYTES {

@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use super::Scope;
 use super::expand::Expansions;
+use super::near::Sweep;
 use super::pace::{Pace, Step};
 use super::phrase::{Phrase, has_phrase};
 use super::score::{Addend, Source};
@@ -47,6 +48,7 @@ pub(super) struct Frame {
     found: Union,
     last_value: Option<NumberEntry>,
     phrase: Phrase,
+    sweep: Option<Box<Sweep>>,
 }
 
 /// Where a node stands in the query.
@@ -60,6 +62,8 @@ struct Role {
     is_optional: bool,
     /// All results match it.
     is_required: bool,
+    /// It is below a NOT, so a document that it misses would become a wrong result.
+    is_excluded: bool,
 }
 
 /// What a selection gives apart from the documents.
@@ -86,7 +90,14 @@ fn common(one: &RoaringBitmap, other: &RoaringBitmap) -> RoaringBitmap {
 impl<'a> Selector<'a, '_> {
     pub(super) fn select(&mut self, frame: &mut Frame, is_scored: bool) -> Step<RoaringBitmap> {
         let Scope { request, index, .. } = self.scope;
-        let role = Role { depth: 0, is_scored, competes: false, is_optional: false, is_required: true };
+        let role = Role {
+            depth: 0,
+            is_scored,
+            competes: false,
+            is_optional: false,
+            is_required: true,
+            is_excluded: false,
+        };
         Ok(self.docs(&request.query.root, role, &index.all, frame)?.into_owned())
     }
 
@@ -137,13 +148,14 @@ impl<'a> Selector<'a, '_> {
             Node::Circle(field, circle) => {
                 Cow::Owned(self.range(node, (*field, &circle.latitudes()), role, within, frame)?)
             }
-            Node::Near(..) if self.may_defer(role) => Cow::Owned(self.defer(node, within)),
-            Node::Near(target, _) => {
-                frame.left.get_or_insert_with(|| within.clone());
-                Cow::Owned(self.check_each(
-                    node,
-                    100 + self.scope.request.query.targets[*target].vector.len(),
-                    frame,
+            Node::Near(target, radius) => {
+                let sweep = frame.sweep.get_or_insert_default();
+                Cow::Owned(sweep.range(
+                    self.scope,
+                    (*target, *radius),
+                    within,
+                    !role.is_excluded,
+                    self.pace,
                 )?)
             }
         };
@@ -180,7 +192,7 @@ impl<'a> Selector<'a, '_> {
         within: &RoaringBitmap,
         frame: &mut Option<Box<Frame>>,
     ) -> Step<RoaringBitmap> {
-        let role = Role { is_scored: false, is_required: false, ..role };
+        let role = Role { is_scored: false, is_required: false, is_excluded: true, ..role };
         Ok(common(within, &*self.child(node, role, within, frame)?))
     }
 

@@ -451,8 +451,14 @@ impl<'a> Parser<'a> {
                 ("YIELD_DISTANCE_AS", Some(Node::Near(target, _))) => {
                     self.query.targets[*target].name = Some(value.into())
                 }
-                // A range is searched exactly.
-                ("EPSILON", Some(Node::Near(..))) => _ = number()?,
+                ("EPSILON", Some(Node::Near(target, _))) => {
+                    let epsilon = number()?;
+                    self.query.targets[*target]
+                        .options
+                        .graph
+                        .iter_mut()
+                        .for_each(|graph| graph.epsilon = epsilon)
+                }
                 ("YIELD_DISTANCE_AS" | "EPSILON", Some(Node::Or(none))) if none.is_empty() => {}
                 _ => return Err(error!("Invalid attribute {name}")),
             }

@@ -51,6 +51,8 @@ pub(crate) struct GraphOptions {
     pub(crate) links: usize,
     pub(crate) ef_construction: usize,
     pub(crate) ef_runtime: usize,
+    /// How far beyond a range its search follows links, as a part of the radius.
+    pub(crate) epsilon: f64,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -107,6 +109,21 @@ impl Element {
             Element::BFloat16 => each(bytes, |element| half::bf16::from_le_bytes(element).to_f64()),
             Element::Int8 => each(bytes, |element| i8::from_le_bytes(element).into()),
             Element::UInt8 => each(bytes, |[element]| element.into()),
+        }
+    }
+
+    /// The reverse of [`Element::decode`].
+    pub(crate) fn encode(self, vector: &[f64]) -> Vec<u8> {
+        fn each<const N: usize>(vector: &[f64], encode: impl Fn(f64) -> [u8; N]) -> Vec<u8> {
+            Vec::from_iter(vector.iter().map(|element| encode(*element))).into_flattened()
+        }
+        match self {
+            Element::Float32 => each(vector, |element| (element as f32).to_le_bytes()),
+            Element::Float64 => each(vector, f64::to_le_bytes),
+            Element::Float16 => each(vector, |element| half::f16::from_f64(element).to_le_bytes()),
+            Element::BFloat16 => each(vector, |element| half::bf16::from_f64(element).to_le_bytes()),
+            Element::Int8 => each(vector, |element| (element as i8).to_le_bytes()),
+            Element::UInt8 => each(vector, |element| [element as u8]),
         }
     }
 
@@ -215,7 +232,7 @@ impl VectorOptions {
     fn parse(words: &mut Words<'_>) -> Result<VectorOptions> {
         let mut graph = match &words.keyword("vector similarity algorithm")?[..] {
             "FLAT" => None,
-            "HNSW" => Some(GraphOptions { links: 16, ef_construction: 200, ef_runtime: 10 }),
+            "HNSW" => Some(GraphOptions { links: 16, ef_construction: 200, ef_runtime: 10, epsilon: 0.01 }),
             other => return Err(Error::unsupported(format_args!("the vector similarity algorithm {other}"))),
         };
         let words = &mut words.counted("vector similarity number of parameters")?;
@@ -230,10 +247,9 @@ impl VectorOptions {
                     graph.ef_construction = words.bounded("EF_CONSTRUCTION", 1, 4096)?
                 }
                 ("EF_RUNTIME", Some(graph)) => graph.ef_runtime = words.bounded("EF_RUNTIME", 1, 1 << 20)?,
-                // Memory grows as needed, and a range is searched exactly.
-                (option @ ("INITIAL_CAP" | "BLOCK_SIZE"), _) | (option @ "EPSILON", Some(_)) => {
-                    _ = words.number::<f64>(option)?
-                }
+                ("EPSILON", Some(graph)) => graph.epsilon = words.number::<f64>("EPSILON")?.max(0.0),
+                // Memory grows as needed.
+                (option @ ("INITIAL_CAP" | "BLOCK_SIZE"), _) => _ = words.number::<f64>(option)?,
                 (option, _) => {
                     return Err(error!(
                         "Bad arguments for vector similarity index: Unknown argument `{option}`"
