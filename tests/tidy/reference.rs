@@ -98,6 +98,7 @@ fn on_ingress(cross_core: CrossCore) -> &'static str {
         CrossCore::Database(_)
         | CrossCore::AllCores(..)
         | CrossCore::Report(_)
+        | CrossCore::Search
         | CrossCore::ReportOrReset => "all cores",
         CrossCore::Scan => "cursor's core",
         CrossCore::Exclusive => "whole process",

@@ -32,6 +32,7 @@ mod users;
 pub use check::{Denial, Reason};
 pub use log::{Context, Entry, Event, Log, merge};
 pub use password::Password;
+pub use pattern::Pattern;
 pub use prefixes::Need;
 pub use rule::{RuleError, SetError};
 pub use selector::{Defaults, Selector};

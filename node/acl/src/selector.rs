@@ -150,6 +150,12 @@ impl Selector {
         }
     }
 
+    /// The patterns that give this access.
+    pub(crate) fn key_patterns(&self, needed: Access) -> Vec<Vec<u8>> {
+        let Allowed::Listed(keys) = &self.keys else { return vec![b"*".to_vec()] };
+        keys.iter().filter(|one| one.access & needed != 0).map(|one| one.pattern.text().to_vec()).collect()
+    }
+
     /// Whether all keys may be read.
     pub fn reads_every_key(&self) -> bool {
         self.has_key_pattern(READ, |pattern| pattern.text() == b"*")

@@ -185,12 +185,10 @@ impl User {
         selectors.any(|selector| selector.check(database, found, args).is_ok() && selector.reads_every_key())
     }
 
-    /// Whether the user may read a key of database 0 that a command finds by itself.
-    pub fn may_use_unnamed_key(&self, found: &CommandRef, args: &Args<'_>, key: &[u8]) -> bool {
-        self.selectors().any(|selector| {
-            selector.has_key_pattern(READ, |pattern| pattern.matches(key))
-                && selector.check(0, found, args).is_ok()
-        })
+    /// The patterns of the keys of database 0 that the user may read, if a command finds them by itself.
+    pub fn readable_patterns(&self, found: &CommandRef, args: &Args<'_>) -> Vec<Vec<u8>> {
+        let selectors = self.selectors().filter(|selector| selector.check(0, found, args).is_ok());
+        selectors.flat_map(|selector| selector.key_patterns(READ)).collect()
     }
 
     /// Whether the user may use a channel. If it is a pattern, the user must have exactly the same pattern.

@@ -145,6 +145,10 @@ marks! {
     SearchPauses,
     /// A search begins again, because keys have moved between cores.
     SearchBeginsAgain,
+    /// A search has parts in another process.
+    SearchAsksOtherProcess,
+    /// A search finds the keys of one slot on two nodes.
+    SearchMeetsSplitSlot,
 
     // Suspended scripts
     /// A script of a cross-core transaction is suspended.

@@ -2,12 +2,11 @@
 //! that is not measured is NaN, and a count of something that does not exist is 0.
 
 use resp::{Proto, Reply};
-use store::Keyspace;
 
-use crate::index::{Failures, Terms};
+use crate::index::{Doc, Failures, Terms};
+use crate::parts::{View, wire_struct};
 use crate::schema::{Definition, Element, Field, Kind, Metric};
 use crate::text::Language;
-use crate::{Indexes, KeyFilter};
 
 /// The state of an index, on one core or on all.
 #[derive(Clone, Default)]
@@ -106,15 +105,13 @@ fn attribute(field: &Field) -> Item<'_> {
     Item::Map(pairs, Some(&field.flags))
 }
 
+wire_struct!(Summary: documents, max_doc_id, terms, words, keys, unread_keys, unlinked_vectors, is_busy, failures);
+wire_struct!(Failures: count, last);
+
 impl Summary {
-    /// That of one core. If the user `may_read` only some keys, it counts only those, and no terms.
-    pub fn of(
-        indexes: &Indexes,
-        name: &[u8],
-        keys: &Keyspace,
-        may_read: Option<KeyFilter<'_>>,
-    ) -> Option<Summary> {
-        let index = indexes.get(name)?;
+    /// That of one core. With a filter, its documents are left to [`Summary::count`].
+    pub(crate) fn of(View { indexes, index, keys, filter, is_restricted, .. }: View<'_>) -> Summary {
+        let name = index.definition().name();
         let whole = Summary {
             documents: index.all.len() - index.gone.len(),
             max_doc_id: index.all.max().map_or(0, |id| u64::from(id) + 1),
@@ -126,22 +123,24 @@ impl Summary {
             is_busy: !indexes.is_complete(name) || index.unlinked_vectors() > 0,
             failures: index.failures.clone(),
         };
-        let Some(may_read) = may_read else { return Some(whole) };
-        let own =
-            (&index.all - &index.gone).into_iter().map(|id| index.doc(id)).filter(|doc| may_read(doc.key()));
-        let (documents, words) =
-            own.fold((0, 0), |(count, words), doc| (count + 1, words + u64::from(doc.length)));
-        let last = whole.failures.last.filter(|(_, key, _)| may_read(key));
-        let failures = Failures { count: last.is_some().into(), last };
-        Some(Summary {
-            documents,
-            max_doc_id: documents,
+        let Some(counts) = filter else { return whole };
+        let empty = Summary { documents: 0, max_doc_id: 0, words: 0, ..whole };
+        if !is_restricted {
+            return empty;
+        }
+        let last = empty.failures.last.filter(|(_, key, _)| counts(key));
+        Summary {
             terms: 0,
-            words,
             unlinked_vectors: 0,
-            failures,
-            ..whole
-        })
+            failures: Failures { count: last.is_some().into(), last },
+            ..empty
+        }
+    }
+
+    pub(crate) fn count(&mut self, doc: &Doc) {
+        self.documents += 1;
+        self.max_doc_id += 1;
+        self.words += u64::from(doc.length);
     }
 
     /// Adds that of another core.

@@ -3,13 +3,14 @@
 //! No command updates an index. The keyspace lists the keys that have changed, and [`Indexes::catch_up`] reads them
 //! again. So an index is right after any change, whichever way that took.
 //!
-//! A search is a [`Job`] on each core, which works in small steps. [`Results`] merges what the jobs find.
+//! A search is a [`Job`] on each core, which works in small steps. [`Collector`] merges what the jobs find.
 //!
 //! - `schema`: what FT.CREATE defines. `catalog`: the indexes of a core. [`ledger`]: their versions in a cluster.
 //! - `document`, `text`: read the fields of a key, and split text into words.
 //! - `index`: the structures that find documents.
 //! - `query`, `request`: the query language, and the options of FT.SEARCH.
 //! - `job`: finds, scores and loads the documents of one core.
+//! - `parts`: what cores and processes ask of each other, and the merging of their hits.
 //! - `aggregate`, `results`, `info`: the steps of FT.AGGREGATE, and the replies.
 
 /// An [`Error`] with a formatted text.
@@ -24,6 +25,7 @@ mod index;
 mod info;
 mod job;
 pub mod ledger;
+mod parts;
 mod query;
 mod request;
 mod results;
@@ -40,8 +42,11 @@ pub use catalog::{Indexes, is_alias};
 pub use index::{Index, TagCursor};
 pub use info::Summary;
 pub use job::{Job, KeyFilter, Scope, Statistics};
+pub use parts::{
+    Fault, Merge, Opening, Order, Outcome, Question, Report, Split, Step, Task, View, Wire, Work,
+};
 pub use request::{OUT_OF_MEMORY, Request};
-pub use results::Results;
+pub use results::{Collected, Collector, Results};
 pub use schema::Definition;
 
 /// A command as its words.

@@ -8,6 +8,7 @@ use json::Budget;
 
 use crate::aggregate::{self, Stage};
 use crate::document::Form;
+use crate::parts::Leaders;
 use crate::query::{self, Context, Node, Query};
 use crate::schema::{Definition, Kind, Source};
 use crate::text::{Bytes, Language};
@@ -87,6 +88,7 @@ pub struct Request {
     pub timeout_ms: u64,
     /// The most memory for its results on all cores, in bytes; 0 for no limit.
     maxmemory: usize,
+    pub(crate) leaders: Leaders,
     /// About the sum of the most memory that each of its jobs has had for results.
     pub(crate) kept_bytes: AtomicUsize,
 }
@@ -276,6 +278,7 @@ impl Request {
             output,
             timeout_ms,
             maxmemory,
+            leaders: Leaders::default(),
             kept_bytes: AtomicUsize::new(0),
         })
     }

@@ -1,97 +1,218 @@
-//! Merges what the jobs of all cores find, and writes the reply of FT.SEARCH or FT.AGGREGATE.
+//! Makes the results of a command from the hits of all its parts, and writes its reply. Both can pause after any hit.
+
+use std::collections::{BinaryHeap, VecDeque};
+use std::sync::Arc;
 
 use resp::{Proto, Reply};
 
-use crate::Result;
 use crate::aggregate::Pipeline;
-use crate::job::{Hit, Job};
-use crate::request::{Output, Page, Request};
+use crate::parts::Found;
+use crate::request::Output;
 use crate::scalar::Row;
+use crate::text::Bytes;
+use crate::{Definition, Merge, Result, Summary, Task};
 
-/// The results of one search so far.
+/// The number of hits between two looks at the clock.
+const STEP: usize = 16;
+
+/// Takes the hits of a command in their order.
+pub struct Collector {
+    /// Where the reports go.
+    pub merge: Merge,
+    /// With KNN: the nearest, by what the reply is ordered by.
+    nearest: BinaryHeap<Found>,
+    /// The number of hits that have come to the page.
+    seen: usize,
+    shown: VecDeque<Shown>,
+    pipeline: Option<Pipeline>,
+}
+
+/// The key, the score and the content of a result.
+type Shown = (Bytes, f64, Row);
+
+/// How far [`Collector::work`] has come.
+pub enum Collected {
+    /// The parts must give more hits.
+    NeedsRound,
+    /// It must be called again.
+    Paused,
+    /// It has ended.
+    All(Results),
+}
+
+impl Collector {
+    /// No hits yet.
+    pub fn new(task: &Task) -> Collector {
+        Collector {
+            merge: Merge::new(task),
+            nearest: BinaryHeap::new(),
+            seen: 0,
+            shown: VecDeque::new(),
+            pipeline: None,
+        }
+    }
+
+    /// Does a step, and further ones as long as `goes_on` says so.
+    ///
+    /// # Errors
+    /// A step of FT.AGGREGATE fails or needs too much memory, or hits are malformed.
+    pub fn work(
+        &mut self,
+        task: &Task,
+        definition: &Arc<Definition>,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<Collected> {
+        loop {
+            let (mut has_more, mut steps) = (true, 0..STEP);
+            let is_behind = self.pipeline.as_ref().is_some_and(|pipeline| !pipeline.waiting.is_empty());
+            while has_more && !is_behind && steps.next().is_some() {
+                has_more = self.take_hit(task)?;
+            }
+            if let Task::Find(request) = task
+                && let Output::Stages(stages) = &request.output
+            {
+                let pipeline = self.pipeline.get_or_insert_with(|| Pipeline::new(stages));
+                let has_all = !has_more && !self.merge.needs_round();
+                has_more |= !pipeline.work(request, stages, has_all, goes_on)? && has_all;
+            }
+            match has_more {
+                false if self.merge.needs_round() => return Ok(Collected::NeedsRound),
+                false => return Ok(Collected::All(self.finish(task, definition))),
+                true if !goes_on() => return Ok(Collected::Paused),
+                true => {}
+            }
+        }
+    }
+
+    /// Returns false if there is none.
+    fn take_hit(&mut self, task: &Task) -> Result<bool> {
+        let Some(Found { key, content: (later_rank, score, row), .. }) =
+            self.merge.next()?.or_else(|| self.nearest.pop())
+        else {
+            return Ok(false);
+        };
+        let Task::Find(request) = task else {
+            // Several parts may have the same tag.
+            if self.shown.back().is_none_or(|last| last.0 != key) {
+                self.shown.push_back((key, score, row));
+            }
+            return Ok(true);
+        };
+        match (&request.output, later_rank) {
+            (Output::Stages(stages), _) => {
+                self.pipeline.get_or_insert_with(|| Pipeline::new(stages)).waiting.push_back(row)
+            }
+            (Output::Page(_), Some(rank)) => {
+                self.nearest.push(Found { rank, key, content: (None, score, row) })
+            }
+            (Output::Page(page), None) => {
+                self.seen += 1;
+                if self.seen > page.offset && self.shown.len() < page.count {
+                    self.shown.push_back((key, score, row));
+                }
+            }
+        }
+        Ok(true)
+    }
+
+    fn finish(&mut self, task: &Task, definition: &Arc<Definition>) -> Results {
+        let (shown, mut total) = (std::mem::take(&mut self.shown), self.merge.sum.total);
+        let body = match task {
+            Task::Find(request) => {
+                let Output::Page(page) = &request.output else {
+                    let (total, rows) = self.pipeline.take().map(Pipeline::finish).unwrap_or_default();
+                    return Results::of_rows(total, rows);
+                };
+                total = if request.query.nearest.is_some() { self.seen as u64 } else { total };
+                Body::Page { shown, shows_scores: page.shows_scores, has_content: page.has_content }
+            }
+            Task::Tags(_) | Task::Delete => Body::Tags(shown),
+            Task::Describe => {
+                Body::Summary(Box::new(self.merge.sum.summary.take().unwrap_or_default()), definition.clone())
+            }
+        };
+        Results { total, body, has_begun: false }
+    }
+}
+
+/// What a command has found.
 pub struct Results {
-    hits: Vec<Hit>,
+    /// The number of results before LIMIT.
     total: u64,
-    pipeline: Pipeline,
+    /// What is left to write.
+    body: Body,
+    has_begun: bool,
+}
+
+enum Body {
+    Page { shown: VecDeque<Shown>, shows_scores: bool, has_content: bool },
+    Rows(VecDeque<Row>),
+    Tags(VecDeque<Shown>),
+    Summary(Box<Summary>, Arc<Definition>),
 }
 
 impl Results {
-    /// None yet.
-    pub fn new(request: &Request) -> Results {
-        let stages = if let Output::Stages(stages) = &request.output { &stages[..] } else { &[] };
-        Results { hits: Vec::new(), total: 0, pipeline: Pipeline::new(stages) }
+    /// Those of FT.AGGREGATE.
+    pub(crate) fn of_rows(total: u64, rows: Vec<Row>) -> Results {
+        Results { total, body: Body::Rows(rows.into()), has_begun: false }
     }
 
-    /// Takes what a job has found since the last call.
-    pub fn take_from(&mut self, job: &mut Job) {
-        self.total += std::mem::take(&mut job.total);
-        self.hits.append(&mut job.take_hits());
-    }
-
-    /// Whether [`Results::work`] has paused. The jobs should wait then, so that their rows do not pile up.
-    pub fn is_behind(&self) -> bool {
-        !self.pipeline.waiting.is_empty()
-    }
-
-    /// Works on what it has taken, as long as `goes_on` says so. It `has_all` if all jobs are done. Returns whether the reply
-    /// can be written.
-    ///
-    /// # Errors
-    /// A step of FT.AGGREGATE fails, or needs too much memory.
-    pub fn work(
-        &mut self,
-        request: &Request,
-        has_all: bool,
-        goes_on: &mut dyn FnMut() -> bool,
-    ) -> Result<bool> {
-        if !has_all && (request.query.nearest.is_some() || matches!(request.output, Output::Page(_))) {
-            return Ok(false);
-        }
-        self.hits.sort_unstable();
-        if let Some(nearest) = &request.query.nearest {
-            self.hits.truncate(nearest.count);
-            self.total = self.hits.len() as u64;
-        }
-        let Output::Stages(stages) = &request.output else { return Ok(true) };
-        self.pipeline.waiting.extend(self.hits.drain(..).map(|hit| hit.row));
-        self.pipeline.work(request, stages, has_all, goes_on)
-    }
-
-    /// Writes the reply, when the work is done.
-    pub fn write(self, request: &Request, reply: &mut Reply) {
-        if let Output::Page(page) = &request.output {
-            return self.write_page(page, reply);
-        }
-        let (total, rows) = self.pipeline.finish();
-        write_all(reply, total, &rows, 1, |row, reply| {
-            if reply.proto == Proto::Resp3 {
-                reply.map(2);
+    /// Writes more of the reply, as long as `goes_on` says so. Returns whether it is complete.
+    pub fn write(&mut self, reply: &mut Reply, goes_on: &mut dyn FnMut() -> bool) -> bool {
+        if !std::mem::replace(&mut self.has_begun, true) {
+            match &self.body {
+                Body::Page { shown, shows_scores, has_content } => {
+                    begin_results(reply, self.total, shown.len(), width(*shows_scores, *has_content))
+                }
+                Body::Rows(rows) => begin_results(reply, self.total, rows.len(), 1),
+                Body::Tags(tags) => reply.set(tags.len()),
+                Body::Summary(summary, definition) => summary.write(definition, reply),
             }
-            write_content(Some(row), reply);
-        });
-    }
-
-    fn write_page(mut self, page: &Page, reply: &mut Reply) {
-        if self.hits.first().is_some_and(|hit| hit.later_rank.is_some()) {
-            for hit in &mut self.hits {
-                hit.later_rank.take().into_iter().for_each(|rank| hit.rank = rank);
-            }
-            self.hits.sort_unstable();
         }
-        let shown = Vec::from_iter(self.hits.iter().skip(page.offset).take(page.count));
-        let width = 1 + usize::from(page.shows_scores) + usize::from(page.has_content);
-        write_all(reply, self.total, &shown, width, |hit, reply| {
-            if reply.proto == Proto::Resp3 {
-                reply.map(width + 1);
+        while (0..STEP).all(|_| self.body.write_next(reply).is_some()) {
+            if !goes_on() {
+                return false;
             }
-            label("id", reply);
-            reply.bulk(&hit.key);
-            if page.shows_scores {
-                label("score", reply);
-                reply.double(hit.score);
+        }
+        if reply.proto == Proto::Resp3 && matches!(self.body, Body::Page { .. } | Body::Rows(_)) {
+            reply.simple("warning");
+            reply.array(0);
+        }
+        true
+    }
+}
+
+fn width(shows_scores: bool, has_content: bool) -> usize {
+    1 + usize::from(shows_scores) + usize::from(has_content)
+}
+
+impl Body {
+    fn write_next(&mut self, reply: &mut Reply) -> Option<()> {
+        match self {
+            Body::Page { shown, shows_scores, has_content } => {
+                let (key, score, row) = shown.pop_front()?;
+                if reply.proto == Proto::Resp3 {
+                    reply.map(width(*shows_scores, *has_content) + 1);
+                }
+                label("id", reply);
+                reply.bulk(&key);
+                if *shows_scores {
+                    label("score", reply);
+                    reply.double(score);
+                }
+                write_content(has_content.then_some(&row), reply);
             }
-            write_content(page.has_content.then_some(&hit.row), reply);
-        });
+            Body::Rows(rows) => {
+                let row = rows.pop_front()?;
+                if reply.proto == Proto::Resp3 {
+                    reply.map(2);
+                }
+                write_content(Some(&row), reply);
+            }
+            Body::Tags(tags) => reply.bulk(&tags.pop_front()?.0),
+            Body::Summary(..) => return None,
+        }
+        Some(())
     }
 }
 
@@ -102,12 +223,11 @@ fn label(name: &str, reply: &mut Reply) {
     }
 }
 
-/// In RESP2 each result is `width` elements of one array.
-fn write_all<T>(reply: &mut Reply, total: u64, results: &[T], width: usize, write: impl Fn(&T, &mut Reply)) {
+/// In RESP2 each of the `count` results is `width` elements of one array.
+fn begin_results(reply: &mut Reply, total: u64, count: usize, width: usize) {
     if reply.proto != Proto::Resp3 {
-        reply.array(1 + width * results.len());
-        reply.integer(total as i64);
-        return results.iter().for_each(|result| write(result, reply));
+        reply.array(1 + width * count);
+        return reply.integer(total as i64);
     }
     reply.map(5);
     reply.simple("attributes");
@@ -115,10 +235,7 @@ fn write_all<T>(reply: &mut Reply, total: u64, results: &[T], width: usize, writ
     reply.simple("total_results");
     reply.integer(total as i64);
     ["format", "STRING", "results"].into_iter().for_each(|word| reply.simple(word));
-    reply.array(results.len());
-    results.iter().for_each(|result| write(result, reply));
-    reply.simple("warning");
-    reply.array(0);
+    reply.array(count);
 }
 
 fn write_content(row: Option<&Row>, reply: &mut Reply) {

@@ -72,32 +72,42 @@ impl Process {
         }
     }
 
-    fn scope<'a>(&'a self, core: usize, request: &'a Request) -> Scope<'a> {
-        let (keys, indexes) = &self.cores[core];
-        Scope { request, index: indexes.get(b"i").unwrap(), keys, now_ms: self.now_ms, may_read: None }
+    fn view(&self, core: usize) -> View<'_> {
+        let ((keys, indexes), now_ms) = (&self.cores[core], self.now_ms);
+        View { indexes, index: indexes.get(b"i").unwrap(), keys, now_ms, filter: None, is_restricted: false }
     }
 
     /// Runs a search one step at a time, and `between` after each.
     fn run(&mut self, command: &[Vec<u8>], mut between: impl FnMut(&mut Process)) -> Result<String> {
         self.settle(false);
         let definition = self.cores[0].1.get(b"i").unwrap().definition().clone();
-        let request = Request::parse(&definition, &Vec::from_iter(command.iter().map(Vec::as_slice)), 0)?;
-        let (mut statistics, mut results, mut reply) =
-            (Statistics::default(), Results::new(&request), Reply::default());
-        let begun = (0..self.cores.len())
-            .map(|core| Job::begin(self.scope(core, &request)))
-            .collect::<Result<Vec<_>>>()?;
-        let mut jobs = Vec::from_iter(begun.into_iter().map(|(job, own)| (job, statistics.add(own)).0));
-        while !results.work(&request, jobs.iter().all(Job::is_done), &mut || false)? {
-            let runs = if results.is_behind() { 0 } else { jobs.len() };
-            for (core, job) in jobs.iter_mut().enumerate().take(runs) {
-                job.run(self.scope(core, &request), &statistics, &mut || false)?;
-                results.take_from(job);
+        let mut task = Task::parse(&definition, &Vec::from_iter(command.iter().map(Vec::as_slice)), 0)?;
+        task.share();
+        let mut parts = Vec::from_iter(self.cores.iter().map(|_| Work::default()));
+        let (mut order, mut collector) =
+            (Order { step: task.first_step(), ..Order::default() }, Collector::new(&task));
+        let mut results = loop {
+            match collector.work(&task, &definition, &mut || false)? {
+                Collected::All(results) => break results,
+                Collected::Paused => continue,
+                Collected::NeedsRound => {}
             }
-            between(self);
-            self.settle(false);
-        }
-        results.write(&request, &mut reply);
+            let (mut reports, mut sum) = (vec![None; parts.len()], Report::default());
+            while reports.iter().any(Option::is_none) {
+                for (core, report) in reports.iter_mut().enumerate().filter(|(_, report)| report.is_none()) {
+                    *report = parts[core].run(&task, &mut order.clone(), self.view(core), &mut || false)?;
+                }
+                between(self);
+                self.settle(false);
+            }
+            reports.into_iter().flatten().for_each(|report| sum.add(report));
+            match order.step {
+                Step::Count => order = Order { statistics: sum.statistics, ..Order::default() },
+                _ => collector.merge.add(sum)?,
+            }
+        };
+        let mut reply = Reply::default();
+        while !results.write(&mut reply, &mut || false) {}
         Ok(flat(ParsedReply::of(reply.as_plain().unwrap()).unwrap()))
     }
 

@@ -36,6 +36,8 @@ pub enum CrossCore {
     SlotOwner(usize),
     /// It runs once, while all cores are held.
     Exclusive,
+    /// It has a part on each core of the cluster. Only within a transaction or a script are all cores held.
+    Search,
     /// Like [`CrossCore::Exclusive`] if this option follows its first argument, else like [`CrossCore::Local`].
     ExclusiveWith(&'static str),
     /// DEBUG: the server has a table of its subcommands.
@@ -202,7 +204,7 @@ impl Command {
     /// Whether this call of a server command needs all cores at one moment.
     pub fn holds_all_cores(&self, args: &Args<'_>) -> bool {
         match self.cross_core {
-            CrossCore::Exclusive => true,
+            CrossCore::Exclusive | CrossCore::Search => true,
             CrossCore::ExclusiveWith(option) => (3..args.len()).any(|at| args.is(at, option)),
             _ => self.has_rule(ATOMIC),
         }

@@ -1,4 +1,4 @@
-//! Rows of the search commands. An index has keys on all cores, so they hold all cores, on whichever port they arrive.
+//! Rows of the search commands. An index has keys on all cores, so they use all cores, on whichever port they arrive.
 
 use crate::table::*;
 
@@ -46,6 +46,7 @@ pub(super) const ROWS: &[Command] = &[
         flags: READONLY,
         reach: Reach::Index(IndexUse::Filters),
         summary: "Groups, sorts and transforms the results of a query.",
+        cross_core: CrossCore::Search,
         run: Run::Server(ServerCommand::FtAggregate),
         ..SEARCH_ROW
     },
@@ -117,6 +118,7 @@ pub(super) const ROWS: &[Command] = &[
         flags: READONLY,
         reach: Reach::Index(IndexUse::Describes),
         summary: "Describes an index and its progress.",
+        cross_core: CrossCore::Search,
         run: Run::Server(ServerCommand::FtInfo),
         ..SEARCH_ROW
     },
@@ -127,6 +129,7 @@ pub(super) const ROWS: &[Command] = &[
         flags: READONLY,
         reach: Reach::Index(IndexUse::Filters),
         summary: "Finds documents by text, tags, numbers, places or vectors.",
+        cross_core: CrossCore::Search,
         run: Run::Server(ServerCommand::FtSearch),
         ..SEARCH_ROW
     },
@@ -138,6 +141,7 @@ pub(super) const ROWS: &[Command] = &[
         acl: SEARCH | DANGEROUS,
         reach: Reach::Index(IndexUse::Filters),
         summary: "Lists the tags in a field of an index.",
+        cross_core: CrossCore::Search,
         run: Run::Server(ServerCommand::FtTagvals),
         ..SEARCH_ROW
     },

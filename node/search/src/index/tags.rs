@@ -46,14 +46,4 @@ impl Index {
         }
         Ok(terms.last_id().is_none_or(|last| last < cursor.term))
     }
-
-    /// All tags at once.
-    ///
-    /// # Errors
-    /// It is no field of tags.
-    pub fn tags(&self, field: &[u8], may_read: KeyFilter<'_>) -> Result<Vec<Vec<u8>>> {
-        let (mut cursor, mut found) = Default::default();
-        while !self.next_tags(field, &mut cursor, Some(may_read), &mut found)? {}
-        Ok(found)
-    }
 }

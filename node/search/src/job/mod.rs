@@ -44,7 +44,7 @@ use crate::text::Bytes;
 const STEP: usize = 64;
 
 /// Up to this number of results, they are loaded only when the job pauses. Most are displaced before that.
-const LOADED_LATE_MAX: usize = 128;
+pub(crate) const LOADED_LATE_MAX: usize = 128;
 
 /// A job that hands its rows over pauses when it has this many bytes. A job also reports its memory in such steps.
 const BATCH_BYTES: usize = 256 << 10;
@@ -133,7 +133,7 @@ impl<'a> Scope<'a> {
 }
 
 /// A value to order by, and whether the largest comes first.
-pub(crate) struct Rank(Scalar, bool);
+pub(crate) struct Rank(pub(crate) Scalar, pub(crate) bool);
 
 /// A document that was found.
 pub(crate) struct Hit {
@@ -225,15 +225,6 @@ impl Job {
         Pace::run(goes_on, |pace| self.matcher.statistics(scope, pace))
     }
 
-    /// A new job that is prepared without a pause.
-    ///
-    /// # Errors
-    /// As for [`Job::prepare`].
-    pub fn begin(scope: Scope<'_>) -> Result<(Job, Statistics)> {
-        let mut job = Job::new(scope);
-        job.prepare(scope, &mut || true).map(|statistics| (job, statistics.unwrap_or_default()))
-    }
-
     /// Whether a candidate is a result.
     #[inline]
     fn accepts(&self, scope: Scope<'_>, id: DocId) -> bool {
@@ -266,8 +257,11 @@ impl Job {
                 }
             })?;
         }
-        if self.keeps.is_some_and(|keeps| keeps <= LOADED_LATE_MAX) {
+        if let Some(keeps @ 1..=LOADED_LATE_MAX) = self.keeps {
             let mut hits = std::mem::take(&mut self.hits).into_vec();
+            if self.is_done {
+                scope.request.leaders.sift(&mut hits, keeps);
+            }
             hits.iter_mut().try_for_each(|hit| self.load(scope, hit))?;
             self.hits = hits.into();
         }

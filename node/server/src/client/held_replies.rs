@@ -66,7 +66,13 @@ pub(super) enum Recipient {
     Client(u32),
     /// This sibling. The replies are frames of the mesh.
     Sibling(u16),
+    /// Whoever has a [`Receipt`]. The batches are empty, and make the sources wake this core.
+    Receipts,
 }
+
+/// What the replies of some iteration wait for.
+#[derive(Clone, Copy)]
+pub struct Receipt(Marks);
 
 /// The replies of a core that must not leave yet.
 #[derive(Default)]
@@ -171,6 +177,19 @@ impl HeldReplies {
         });
     }
 
+    /// For an answer that is kept elsewhere, and must wait like the replies of this iteration.
+    pub fn receipt(&mut self) -> Receipt {
+        if !self.passed.covers(&self.required) {
+            self.hold(Recipient::Receipts, self.required, &mut Reply::default());
+        }
+        Receipt(self.required)
+    }
+
+    /// Whether that answer may leave.
+    pub fn has_passed(&self, receipt: Receipt) -> bool {
+        self.passed.covers(&receipt.0)
+    }
+
     /// Removes the batches that may leave now. Those of siblings go to `mesh`, and those of clients to `release`.
     #[inline]
     pub fn release(&mut self, mesh: &mut Mesh<impl Payload>, mut release: impl FnMut(u32, Reply)) {
@@ -181,6 +200,7 @@ impl HeldReplies {
             let ready = batches.iter().take_while(|(needed, _)| self.passed.covers(needed)).count();
             for (_, replies) in batches.drain(..ready) {
                 match *recipient {
+                    Recipient::Receipts => {}
                     Recipient::Client(index) => release(index, replies),
                     Recipient::Sibling(core) => mesh.send(core, SizedMessage::replies(replies.into_buffer())),
                 }

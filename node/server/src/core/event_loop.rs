@@ -126,6 +126,7 @@ impl EventLoop {
         core.attend_to_coordinator(Core::handle_messages);
         core.resume_script();
         core.run_postponed();
+        search::advance(core);
         core.serve_blocked();
         core.resume_clients();
         coordinator::end_turn(core);
@@ -143,6 +144,7 @@ impl EventLoop {
         group::keep_up(core);
         self.commit(core);
         core.replication.note_stored(&core.held_replies);
+        search::end_iteration(core);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);

@@ -19,6 +19,7 @@ use crate::migration::{CoreLoad, Handover};
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 use crate::pubsub::interests::{Interests, Published};
+use crate::search::Round;
 use crate::telemetry::hotkeys::TrackingOptions;
 use crate::tracking::broadcast::Broadcast;
 
@@ -123,6 +124,10 @@ pub enum Message {
     Wait(Box<Blocked>),
     /// A blocking pop whose next key the receiver should have.
     Search(Box<Search>),
+    /// An order for the receiver's part of a search.
+    SearchRound(Box<Round>),
+    /// The parts of a search of the receiver have reported. It only wakes the receiver up.
+    SearchReported,
     /// Asks whether a client of the receiver still waits. If not, the answer is `Unblock`.
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.

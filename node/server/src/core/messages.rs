@@ -10,7 +10,7 @@ use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
-use crate::{blocking, ingress, metrics, migration, pubsub, replication, tracking};
+use crate::{blocking, ingress, metrics, migration, pubsub, replication, search, tracking};
 
 impl Core {
     /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
@@ -94,7 +94,8 @@ impl Core {
                     self.pause.set_throttle(Throttle::Eviction, false);
                     self.resume_paused();
                 }
-                Message::ShareStored => {}
+                Message::SearchRound(round) => search::take_round(self, *round),
+                Message::ShareStored | Message::SearchReported => {}
                 Message::ProcessStreamChanged => {
                     self.replication.note_process_change();
                     replication::answer_waits(self);

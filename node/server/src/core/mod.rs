@@ -62,6 +62,7 @@ use crate::relay::Relay;
 use crate::replication::Replication;
 use crate::scheduler::Scheduler;
 use crate::scripts::Scripting;
+use crate::search::Searches;
 use crate::shutdown::CoreShutdown;
 use crate::storage::{Aof, LoadState, Saves};
 use crate::telemetry::Telemetry;
@@ -107,6 +108,7 @@ pub struct Core {
     pub migration: Migration,
     pub ingress: Ingress,
     pub relay: Relay,
+    pub searches: Searches,
     pub shutdown: CoreShutdown,
     pub questions: Questions,
 }
@@ -163,6 +165,7 @@ impl Core {
             migration: Migration::default(),
             ingress: Ingress::default(),
             relay: Relay::default(),
+            searches: Searches::default(),
             shutdown: CoreShutdown::default(),
             questions: Questions::default(),
         };

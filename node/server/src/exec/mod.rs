@@ -207,6 +207,9 @@ impl Core {
             self.ingress.await_journal(client);
             return Ok(());
         }
+        if self.searches.holds_back(command, || self.env.bus_now()) {
+            return self.turn_away(client, command, Obstacle::Later);
+        }
         let next = if client.is_ingress() || command.is_search() || command.is_definition() {
             ingress::run_request(self, client, command, args, slot)
         } else {

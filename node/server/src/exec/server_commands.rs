@@ -140,12 +140,13 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::FcallRo => scripts::handlers::eval(core, call),
         ServerCommand::Exec => multi::handlers::exec(core, call),
         ServerCommand::Failover => replication::handlers::failover(core, call),
-        ServerCommand::FtAggregate | ServerCommand::FtSearch => search::query::search(core, call),
+        ServerCommand::FtAggregate
+        | ServerCommand::FtInfo
+        | ServerCommand::FtSearch
+        | ServerCommand::FtTagvals => search::query::search(core, call),
         ServerCommand::FtDefine => indexes::define(core, call),
-        ServerCommand::FtDropindex => search::handlers::drop_index(core, call),
-        ServerCommand::FtInfo => search::handlers::info(core, call),
+        ServerCommand::FtDropindex => search::deletion::drop_index(core, call),
         ServerCommand::FtList => indexes::list(core, call),
-        ServerCommand::FtTagvals => search::handlers::tag_values(core, call),
         ServerCommand::FunctionDelete
         | ServerCommand::FunctionDump
         | ServerCommand::FunctionFlush

@@ -169,6 +169,9 @@ pub fn run_request(
         return begin_script(core, command, args, slot, context)
             .map_or_else(Next::TurnAway, |()| Next::RunScript);
     }
+    if command.cross_core == CrossCore::Search {
+        return if client.awaits_commands() { Next::TurnAway(Obstacle::Later) } else { Next::RunHere };
+    }
     let outcome = if may_span_cores(core, client, command, args) {
         if client.awaits_commands() || queued::awaits_memory_check(&core.env, client, command) {
             return Next::TurnAway(Obstacle::Later);

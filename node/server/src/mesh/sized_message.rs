@@ -103,6 +103,11 @@ impl<T> Parcel<T> {
         Parcel(value, bytes)
     }
 
+    /// The value, without taking over its memory.
+    pub fn peek(&self) -> &T {
+        &self.0
+    }
+
     /// Takes the value out and adds its size to the count of this core.
     pub fn open(self) -> T {
         allocator::add_held_bytes(self.1);

@@ -105,6 +105,11 @@ impl Migration {
         (exported().flat_map(SlotSet::iter).chain(held), count)
     }
 
+    /// How often MIGRATE has begun to send keys.
+    pub fn migrate_calls(&self) -> u64 {
+        self.migrate.calls
+    }
+
     /// Whether `key` is being sent, and must neither change nor expire.
     #[inline]
     pub fn holds_key(&self, key: &[u8]) -> bool {

@@ -6,7 +6,7 @@
 use ::acl::{Denial, Need, Reason, User};
 use ::search::{Definition, Indexes};
 use commands::Args;
-use commands::table::{CommandRef, IndexUse, Reach};
+use commands::table::{CommandRef, IndexUse, Reach, WRITE};
 
 use crate::client::call::Call;
 use crate::core::Core;
@@ -32,6 +32,28 @@ pub fn check(indexes: &Indexes, user: &User, command: CommandRef, args: &Args<'_
             Definition::parse_new(args).map_or(Ok(()), |new| permit(1, &new.prefixes, Need::WriteAll))
         }
     }
+}
+
+/// Whether `user` may run the parts of a command on this index.
+pub(super) fn permits(user: &User, command: CommandRef, args: &Args<'_>, index: &Definition) -> bool {
+    match command.reach {
+        Reach::Index(IndexUse::Filters) => user.check(&command, args).is_ok(),
+        Reach::Index(IndexUse::Describes) => {
+            user.may_use_prefixes(&command, args, &index.prefixes, Need::ReadSome)
+        }
+        _ => user.may_use_prefixes(&command, args, &index.prefixes, Need::WriteAll),
+    }
+}
+
+/// The patterns of the documents that count for `user`; `None` if all do.
+pub(super) fn readable(
+    user: &User,
+    command: CommandRef,
+    args: &Args<'_>,
+    index: &Definition,
+) -> Option<Vec<Vec<u8>>> {
+    let has_all = command.has(WRITE) || user.may_use_prefixes(&command, args, &index.prefixes, Need::ReadAll);
+    (!has_all).then(|| user.readable_patterns(&command, args))
 }
 
 /// Checks a call against the definitions that it will meet.

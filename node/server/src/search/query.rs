@@ -1,338 +1,286 @@
-//! FT.SEARCH and FT.AGGREGATE.
-//!
-//! A search runs in slices, and each slice is a cross-core transaction in which all cores work on their keys. Most searches
-//! end in the first one, and are atomic then. Between slices the cores serve their other clients.
-//!
-//! If keys move between cores meanwhile, the search begins again. After a few such times it runs without a pause.
+//! A command on an index, on the core of its client: makes attempts until one succeeds, and replies.
 
-use std::cell::RefCell;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::Arc;
 
-use ::acl::{Need, User};
-use ::search::{Job, Request, Results, Scope, Statistics, shown};
+use ::acl::User;
+use ::search::{Command, Fault, Opening, Results, Task, shown};
+use base::NodeId;
 use base::probe::{self, Mark};
-use commands::table::CommandRef;
-use commands::{Args, CommandResult, Error};
+use commands::table::{self, CommandRef};
+use commands::{Args, CommandResult, Error, Origin};
 use resp::Reply;
+use runtime::allocator;
 use runtime::clock::TscInstant;
-use runtime::{allocator, executor};
-use smallvec::SmallVec;
 
 use crate::client::call::Call;
 use crate::client::exec_context::ExecContext;
-use crate::command::{Demand, Obstacle};
-use crate::coordinator::Cores;
 use crate::core::Core;
-use crate::ingress;
-use crate::ingress::admit_across_cores;
-use crate::mesh::sized_message::Parcel;
-use crate::search::upkeep::{Progress, complete};
-use crate::search::{INDEX_DOES_NOT_FIT, agreed_definition, answering_cores, refusal};
+use crate::migration;
+use crate::search::attempt::{Attempt, peers, uses_replicas};
+use crate::search::inquiry::{Asker, Inquiry, Terms};
+use crate::search::rounds::Rounds;
+use crate::search::slices::{Exempt, Slice, Status, wake_in};
+use crate::search::{NEEDS_INGRESS, access, lasting};
+use crate::telemetry::CommandRun;
 
-/// How long the cores work in one slice, in nanoseconds.
-const SLICE_NS: u64 = 500_000;
+/// For how long attempts are repeated after the first has failed, in ms.
+const PATIENCE_MS: u64 = 3000;
 
-/// How long the client's core first works for each sibling, in nanoseconds. Waking a thread would cost more.
-const VISIT_NS: u64 = 40_000;
+/// The longest time between two attempts, in ms.
+const DELAY_MAX_MS: u64 = 20;
 
-const RESTARTS_MAX: u32 = 3;
+/// After so many attempts on replicas, their masters are asked.
+const REPLICA_ATTEMPTS: u64 = 8;
 
-/// How long to wait for a core that holds commands back.
-const RETRY: Duration = Duration::from_millis(1);
+const CANNOT_WAIT: Error =
+    Error::new("ERR a search in a transaction or a script needs all slots on this server");
 
-const TOO_LARGE: Error = Error::new(::search::OUT_OF_MEMORY);
+/// Writes the reply from the results of the commands, as long as its last argument says so. It is called until it returns
+/// true. If it writes nothing, it must answer the client itself.
+pub type Finish =
+    Box<dyn FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>>;
 
-/// What tells that keys have moved to or from a core, or that the index was replaced.
-#[derive(Clone, Copy, PartialEq)]
-struct Stamp {
-    generation: u64,
-    slots: usize,
-    /// MIGRATE may be moving keys.
-    moves_keys: bool,
-}
-
-type Stamps = SmallVec<[Stamp; 4]>;
-
-impl Stamp {
-    fn of(core: &Core, name: &[u8]) -> Stamp {
-        let (slots, moves_keys) = (core.cluster.myself().slots.len(), core.cluster.has_open_slots());
-        Stamp { generation: core.data.indexes().generation(name), slots, moves_keys }
-    }
-}
-
-/// One attempt at a search. The memory of all jobs counts on the client's core.
-struct Attempt {
-    request: Request,
-    cores: Cores,
-    stamps: Stamps,
-    /// For each of `cores`.
-    jobs: Vec<Mutex<Job>>,
-    statistics: Statistics,
-    results: Results,
-    /// The memory that it holds.
-    bytes: isize,
-}
-
-struct RunningSearch {
+pub(super) struct Query {
+    pub(super) context: ExecContext,
+    asker: Asker,
     command: CommandRef,
     user: Arc<User>,
-    attempt: Option<Attempt>,
-    /// Its part of `Eviction::search_bytes`.
-    exempt_bytes: u64,
-    restarts: u32,
+    /// The client may read from replicas.
+    accepts_lag: bool,
+    commands: Vec<Command>,
+    /// Those of the commands that have ended.
+    results: Vec<Results>,
+    finish: Finish,
+    reply: Reply,
+    exempt: Exempt,
     start: TscInstant,
+    timeout_ms: u64,
+    attempt: Option<Attempt>,
+    retry: Option<Retry>,
 }
 
-/// Says `true` until `ns` have passed. In the simulator, where work takes no time, it says so only once.
-fn timer(ns: Option<u64>) -> impl FnMut() -> bool {
-    let (start, mut calls) = (TscInstant::now(), 0..probe::limit(usize::MAX, 1));
-    move || ns.is_none_or(|ns| calls.next().is_some() && start.elapsed_ns() < ns)
+/// What is known after failed attempts.
+struct Retry {
+    count: u64,
+    next_ms: u64,
+    last_ms: u64,
+    /// See [`Attempt::targets`].
+    targets: Vec<NodeId>,
 }
 
-/// FT.SEARCH, FT.AGGREGATE
+/// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS, FT.INFO
 pub fn search(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (command, user, context) = (call.command, call.client.user().clone(), core.exec_context(call.client));
-    let mut search = RunningSearch {
-        command,
-        user,
-        attempt: None,
-        exempt_bytes: 0,
-        restarts: 0,
+    // The command may have been renamed.
+    let command =
+        [call.command.name.as_bytes()].iter().chain(&call.args[1..]).map(|word| word.to_vec()).collect();
+    gather(
+        core,
+        call,
+        vec![command],
+        Box::new(|_, results, reply, goes_on| Ok(results[0].write(reply, goes_on))),
+    )
+}
+
+/// Runs `commands` on the whole cluster, one after another, with the permissions of `call`. Blocks its client if that takes
+/// longer than a slice.
+pub fn gather(core: &mut Core, call: &mut Call<'_>, commands: Vec<Command>, finish: Finish) -> CommandResult {
+    let context = core.exec_context(call.client);
+    let mut query = Box::new(Query {
+        context,
+        asker: if call.may_block { Asker::Client } else { Asker::Transaction },
+        command: call.command,
+        user: call.client.user().clone(),
+        accepts_lag: context.origin == Origin::Ingress || call.client.is_readonly() || !call.may_block,
+        commands,
+        results: Vec::new(),
+        finish,
+        reply: Reply::new(call.client.proto()),
+        exempt: Exempt::default(),
         start: TscInstant::now(),
-    };
-    if search.slice(core, call.args, call.may_block, call.client.reply_mut())? {
+        timeout_ms: 0,
+        attempt: None,
+        retry: None,
+    });
+    let mut outcome = Ok(Status::Paused);
+    if !call.may_block {
+        hold_all_keys(core)?;
+        while matches!(outcome, Ok(Status::Paused | Status::Waits)) {
+            outcome = query.work(core, Slice::ENDLESS);
+        }
+    } else if !call.command.has(table::WRITE) {
+        outcome = query.work(core, Slice::new(true));
+    }
+    if let Ok(status @ (Status::Paused | Status::Waits)) = outcome {
+        call.client.block();
+        core.searches.has_news |= status == Status::Paused;
+        core.searches.queries.push_back(query);
         return Ok(());
     }
-    probe::mark(Mark::SearchPauses);
-    call.client.block();
-    let (words, reply) =
-        (Vec::from_iter(call.args.iter().map(|word| word.to_vec())), Reply::new(call.client.proto()));
-    core.spawn(move |core| async move {
-        let words = Vec::from_iter(words.iter().map(Vec::as_slice));
-        search.finish(&core, &Args::new(&words), context, reply).await
-    });
+    query.end(core);
+    outcome.map(|_| call.client.reply_mut().append(&query.reply))
+}
+
+/// Makes sure that a transaction has all cores, and that no slot is between two of them.
+fn hold_all_keys(core: &mut Core) -> CommandResult {
+    let cores = core.all_cores();
+    if cores.len() > 1 && !core.coordinator.has_all() {
+        return Err(NEEDS_INGRESS);
+    }
+    if core.visit_cores(&cores, |core| core.data.may_get_slots_back()).contains(&true) {
+        migration::collect_moving_slots(core, &cores);
+    }
     Ok(())
 }
 
-impl RunningSearch {
-    /// Runs the further slices, and replies.
-    async fn finish(mut self, core: &RefCell<Core>, args: &Args<'_>, context: ExecContext, mut reply: Reply) {
-        let mut is_held_back = false;
-        loop {
-            if is_held_back {
-                executor::sleep(RETRY).await
-            } else {
-                executor::yield_now().await
-            }
-            let core = &mut *core.borrow_mut();
-            if !awaits_search(core, context) {
-                return self.end(core);
-            }
-            is_held_back = core.begin_cross_core(true).is_err();
-            if is_held_back {
-                continue;
-            }
-            let start = TscInstant::now();
-            let outcome = match admit_across_cores(
-                core,
-                Demand::request(self.command, self.command.flags),
-                args,
-                context,
-            ) {
-                Ok(()) => self.slice(core, args, true, &mut reply),
-                Err(Obstacle::Later) => Ok(false).inspect(|_| is_held_back = true),
-                Err(obstacle) => Err(obstacle.into_error()),
-            };
-            core.telemetry.add_run_time(self.command, start.elapsed_ns());
-            if let Err(error) = &outcome {
-                core.telemetry.reply_error(&mut reply, error);
-            }
-            match outcome {
-                Ok(false) => core.end_cross_core(true),
-                _ => {
-                    self.end(core);
-                    return answer_search(core, context, &reply);
-                }
-            }
-        }
+/// Clients compare these texts.
+fn no_such_index(command: CommandRef, name: &[u8]) -> Error {
+    match command.name {
+        "ft.info" => Error::new("Unknown index name"),
+        "ft.tagvals" | "ft.dropindex" => Error::new("Unknown Index name"),
+        _ => Error::text(format!("{}: no such index", shown(name))),
     }
+}
 
-    /// Keeps the memory of the attempt from causing evictions. Returns whether there is room for it.
-    fn exempt_memory(&mut self, core: &mut Core) -> bool {
-        let bytes = self.attempt.as_ref().map_or(0, |attempt| attempt.bytes.max(0) as u64);
-        let limit = core.env.config().limits.maxmemory;
-        core.eviction.note_search_bytes(std::mem::replace(&mut self.exempt_bytes, bytes), bytes);
-        limit == 0 || core.eviction.search_bytes() <= limit
+impl Query {
+    /// Goes on for a blocked client.
+    pub(super) fn advance(&mut self, core: &mut Core, slice: Slice) -> Status {
+        let is_awaited = core.clients.is_current(self.context.session);
+        // A deletion is not left half done.
+        let outcome = if is_awaited || self.command.has(table::WRITE) {
+            self.work(core, slice)
+        } else {
+            Ok(Status::Ended)
+        };
+        if let Ok(status @ (Status::Paused | Status::Waits)) = outcome {
+            return status;
+        }
+        self.end(core);
+        if let Err(error) = &outcome {
+            self.reply.clear();
+            core.telemetry.reply_error(&mut self.reply, error);
+        }
+        if let Some(client) = core.clients.of(self.context.session).filter(|_| !self.reply.is_empty()) {
+            let words = Vec::from_iter(self.commands[0].iter().map(Vec::as_slice));
+            let (args, failed, noted) = (&Args::new(&words), outcome.is_err(), core.telemetry.log_mark());
+            let run = CommandRun { command: self.command, args, start: self.start, failed, is_nested: false };
+            core.telemetry.count_late_end(&core.env, run, self.reply.len());
+            core.telemetry.set_log_client(noted, client.peer(), client.name());
+            core.send_blocked_reply(self.context, &self.reply, false);
+        }
+        Status::Ended
     }
 
     fn end(&mut self, core: &mut Core) {
-        self.attempt = None;
-        self.exempt_memory(core);
+        self.attempt.take().into_iter().for_each(|mut attempt| attempt.rounds.end(core));
+        self.exempt.end(core);
     }
 
-    /// Within a cross-core transaction: works for one slice, or to the end unless it `may_pause`. Returns whether it has
-    /// written the reply.
-    fn slice(
-        &mut self,
-        core: &mut Core,
-        args: &Args<'_>,
-        may_pause: bool,
-        reply: &mut Reply,
-    ) -> Result<bool, Error> {
-        let outcome = match self.work(core, args, may_pause, reply) {
-            Ok(false) if self.exempt_memory(core) => return Ok(false),
-            Ok(false) => Err(TOO_LARGE),
-            outcome => outcome,
-        };
-        self.end(core);
-        outcome
-    }
-
-    fn work(
-        &mut self,
-        core: &mut Core,
-        args: &Args<'_>,
-        may_pause: bool,
-        reply: &mut Reply,
-    ) -> Result<bool, Error> {
-        let (cores, name, slice_ns) = (answering_cores(core)?, args[1], may_pause.then_some(SLICE_NS));
-        let missing = || Error::text(format!("{}: no such index", shown(name)));
-        let definition = agreed_definition(core, &cores, name).ok_or_else(missing)?;
-        let timeout_ms = self.attempt.as_ref().map_or(0, |attempt| attempt.request.timeout_ms);
-        if timeout_ms > 0 && self.start.elapsed_ns() / 1_000_000 >= timeout_ms {
-            return Err(Error::new("Timeout limit was reached"));
-        }
-        let now_ms = core.env.now_ms();
-        if !complete_indexes(core, &cores, name, now_ms, slice_ns)? {
-            return Ok(false);
-        }
-        let stamps = Stamps::from_iter(core.visit_cores(&cores, |core| Stamp::of(core, name)));
-        let moves_keys = stamps.iter().any(|stamp| stamp.moves_keys);
-        if self
-            .attempt
-            .take_if(|attempt| moves_keys || attempt.cores != cores || attempt.stamps != stamps)
-            .is_some()
-        {
-            probe::mark(Mark::SearchBeginsAgain);
-            self.restarts += 1;
-        }
-        let asker = Asker { user: &self.user, command: self.command, words: args, now_ms };
-        let maxmemory = core.env.config().limits.maxmemory as usize;
-        let held_before = allocator::held_bytes();
-        let attempt = match &mut self.attempt {
-            Some(attempt) => attempt,
-            none => none.insert(asker.begin(
-                core,
-                Request::parse(&definition, args, maxmemory).map_err(refusal)?,
-                cores,
-                stamps,
-            )?),
-        };
-        let slice_ns = slice_ns.filter(|_| self.restarts < RESTARTS_MAX);
-        while !asker.run(core, attempt, slice_ns)? {
-            if slice_ns.is_some() {
-                attempt.bytes += allocator::held_bytes() - held_before;
-                return Ok(false);
+    fn work(&mut self, core: &mut Core, slice: Slice) -> Result<Status, Error> {
+        while self.results.len() < self.commands.len() {
+            match self.try_next(core, slice) {
+                Ok(Status::Ended) => {}
+                Ok(status) => return self.check_timeout(core).map(|()| status),
+                Err(fault) => self.plan_retry(core, fault)?,
             }
         }
-        let Attempt { request, results, .. } = self.attempt.take().expect("it has just run");
-        results.write(&request, reply);
-        Ok(true)
-    }
-}
-
-/// Makes the index agree with the keys on all `cores`. Returns false if that takes longer than a slice.
-fn complete_indexes(
-    core: &mut Core,
-    cores: &[u16],
-    name: &[u8],
-    now_ms: u64,
-    slice_ns: Option<u64>,
-) -> Result<bool, Error> {
-    let mut progress = core.visit_cores(cores, |core| complete(core, name, now_ms, timer(Some(VISIT_NS))));
-    if progress.contains(&Progress::Paused) {
-        progress = core.on_cores(cores, |core| complete(core, name, now_ms, timer(slice_ns)));
-    }
-    match progress.contains(&Progress::OutOfMemory) {
-        true => Err(INDEX_DOES_NOT_FIT),
-        false => Ok(!progress.contains(&Progress::Paused)),
-    }
-}
-
-/// Who searches, and at which time.
-struct Asker<'a> {
-    user: &'a User,
-    command: CommandRef,
-    words: &'a [&'a [u8]],
-    now_ms: u64,
-}
-
-impl Asker<'_> {
-    /// Runs `work` on the index of a core. What it allocates counts on the client's core.
-    fn in_scope<R>(&self, core: &Core, request: &Request, work: impl Fn(Scope<'_>) -> R) -> Parcel<R> {
-        let args = &Args::new(self.words);
-        let may_read = |key: &[u8]| self.user.may_use_unnamed_key(&self.command, args, key);
-        let is_restricted =
-            !self.user.may_use_prefixes(&self.command, args, &request.definition().prefixes, Need::ReadAll);
-        let index = core.data.indexes().get(self.words[1]).expect("all cores have agreed on the index");
-        let keys = core.data.keys().of(0).expect("the index has just read these keys");
-        let may_read = is_restricted.then_some::<&dyn Fn(&[u8]) -> bool>(&may_read);
-        Parcel::new(|| work(Scope { request, index, keys, now_ms: self.now_ms, may_read }))
-    }
-
-    fn begin(
-        &self,
-        core: &mut Core,
-        request: Request,
-        cores: Cores,
-        stamps: Stamps,
-    ) -> Result<Attempt, Error> {
-        let (mut jobs, mut statistics) = (Vec::new(), Statistics::default());
-        let begun = core.visit_cores(&cores, |core| self.in_scope(core, &request, Job::begin));
-        for begun in Vec::from_iter(begun.into_iter().map(Parcel::open)) {
-            let (job, own) = begun.map_err(refusal)?;
-            jobs.push(Mutex::new(job));
-            statistics.add(own);
+        let goes_on = &mut slice.timer();
+        let (is_done, bytes) = allocator::measure_allocation(|| {
+            (self.finish)(core, &mut self.results, &mut self.reply, goes_on)
+        });
+        if is_done? {
+            return Ok(Status::Ended);
         }
-        Ok(Attempt { results: Results::new(&request), request, cores, stamps, jobs, statistics, bytes: 0 })
-    }
-
-    /// Returns whether the reply can be written.
-    fn run(&self, core: &mut Core, attempt: &mut Attempt, slice_ns: Option<u64>) -> Result<bool, Error> {
-        let Attempt { request, cores, jobs, statistics, results, .. } = attempt;
-        let job = |core: u16| {
-            let at = cores.iter().position(|one| *one == core).expect("jobs run on these cores");
-            jobs[at].lock().unwrap_or_else(PoisonError::into_inner)
-        };
-        let work = |core: &mut Core, ns: Option<u64>| {
-            let index = core.env.index();
-            self.in_scope(core, request, |scope| job(index).run(scope, statistics, &mut timer(ns)))
-        };
-        let busy = || Cores::from_iter(cores.iter().copied().filter(|core| !job(*core).is_done()));
-        if !results.is_behind() {
-            let mut outcomes = core.visit_cores(&busy(), |core| work(core, Some(VISIT_NS)));
-            outcomes.extend(core.on_cores(&busy(), |core| work(core, slice_ns)));
-            Vec::from_iter(outcomes.into_iter().map(Parcel::open))
-                .into_iter()
-                .collect::<Result<(), _>>()
-                .map_err(refusal)?;
-            cores.iter().for_each(|core| results.take_from(&mut job(*core)));
+        self.exempt.add(core, bytes);
+        // Its pieces are then passed to the client without a copy.
+        self.reply.split_long_output();
+        if !goes_on() {
+            return Ok(Status::Paused);
         }
-        results.work(request, busy().is_empty(), &mut timer(slice_ns)).map_err(refusal)
+        wake_in(core, 1);
+        Ok(Status::Waits)
     }
-}
 
-/// Whether the client of a search is still there.
-fn awaits_search(core: &Core, context: ExecContext) -> bool {
-    core.clients.is_current(context.session) && !core.env.process().is_stopping()
-}
+    fn check_timeout(&self, core: &mut Core) -> CommandResult {
+        if self.timeout_ms > 0 {
+            match self.timeout_ms.saturating_sub(self.start.elapsed_ns() / 1_000_000) {
+                0 => return Err(Error::new("Timeout limit was reached")),
+                left_ms => wake_in(core, left_ms),
+            }
+        }
+        Ok(())
+    }
 
-/// Ends the open cross-core transaction, and sends the reply of a search that has paused.
-fn answer_search(core: &mut Core, context: ExecContext, reply: &Reply) {
-    let Some(mut client) = core.clients.take(context.session) else { return core.end_cross_core(true) };
-    let request = ingress::open_request(core, &mut client);
-    ingress::finish_cross_core(core, &mut client, request);
-    core.clients.put(client);
-    core.send_blocked_reply(context, reply, false);
+    /// Works on the first command that has no results.
+    fn try_next(&mut self, core: &mut Core, slice: Slice) -> Result<Status, Fault> {
+        if self.attempt.is_none() {
+            if let Some(left_ms @ 1..) =
+                self.retry.as_ref().map(|it| it.next_ms.saturating_sub(core.env.bus_now()))
+            {
+                wake_in(core, left_ms);
+                return Ok(Status::Waits);
+            }
+            self.attempt = Some(self.begin(core, slice)?);
+        }
+        let status = self.attempt.as_mut().expect("it has begun").advance(core, slice)?;
+        if let Some(attempt) = self.attempt.take_if(|_| status == Status::Ended) {
+            self.results.extend(attempt.results);
+            self.exempt.take_over(attempt.rounds.exempt);
+            self.retry = None;
+        }
+        Ok(status)
+    }
+
+    fn begin(&mut self, core: &mut Core, slice: Slice) -> Result<Attempt, Fault> {
+        let (command, owned) = (self.command, &self.commands[self.results.len()]);
+        let words = Vec::from_iter(owned.iter().map(Vec::as_slice));
+        let index =
+            core.data.indexes().get(words[1]).ok_or_else(|| lasting(no_such_index(command, words[1])))?;
+        let (definition, args) = (index.definition().clone(), &Args::new(&words));
+        // The name may stand for another index by now.
+        if self.context.user.is_some() && !access::permits(&self.user, command, args, &definition) {
+            return Err(lasting(Error::new("NOPERM No permissions to access a key")));
+        }
+        let readable =
+            self.context.user.and_then(|_| access::readable(&self.user, command, args, &definition));
+        let (failures, targets) = self.retry.as_ref().map_or((0, &[][..]), |it| (it.count, &it.targets));
+        let uses_replicas = !command.has(table::WRITE)
+            && failures < REPLICA_ATTEMPTS
+            && uses_replicas(&core.cluster, self.accepts_lag);
+        let terms = Terms { asker: self.asker, command, uses_replicas };
+        let mut rounds = Rounds::new(Inquiry::new(core, terms, &definition, &words, &[&readable])?);
+        if let Task::Find(request) = &rounds.inquiry.task {
+            self.timeout_ms = request.timeout_ms;
+        }
+        let peers = if uses_replicas { Vec::new() } else { peers(core, targets) };
+        if !peers.is_empty() {
+            if self.asker == Asker::Transaction {
+                return Err(lasting(CANNOT_WAIT));
+            }
+            let (caller, definition) =
+                ((command.name.into(), self.user.name().into()), definition.command.clone());
+            rounds.include(core, peers, Opening { command: owned.clone(), definition, caller, readable });
+        }
+        Ok(Attempt::begin(core, rounds, failures > 0, slice))
+    }
+
+    /// Ends the attempt that has failed. Returns its error if there will be no other.
+    fn plan_retry(&mut self, core: &mut Core, fault: Fault) -> CommandResult {
+        let now_ms = core.env.bus_now();
+        let first = Retry { count: 0, next_ms: 0, last_ms: now_ms + PATIENCE_MS, targets: Vec::new() };
+        let retry = self.retry.get_or_insert(first);
+        if let Some(mut attempt) = self.attempt.take() {
+            attempt.rounds.end(core);
+            if !attempt.targets.is_empty() {
+                retry.targets = attempt.targets;
+            }
+        }
+        // Nothing changes within a transaction, but the second attempt can search split slots.
+        if !fault.may_pass || now_ms >= retry.last_ms || self.asker == Asker::Transaction && retry.count > 0 {
+            return Err(Error::text(fault.text));
+        }
+        probe::mark(Mark::SearchBeginsAgain);
+        retry.next_ms = now_ms + (retry.count / 2).min(DELAY_MAX_MS);
+        retry.count += 1;
+        Ok(())
+    }
 }

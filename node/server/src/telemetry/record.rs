@@ -74,6 +74,16 @@ impl Telemetry {
         self.log_large_reply(env, run.command, run.args, bytes_out);
     }
 
+    /// A command that was counted when it began has ended, after its client has waited since `run.start`.
+    pub fn count_late_end(&mut self, env: &Env, run: CommandRun<'_>, bytes_out: usize) {
+        self.stats.command(&run.command).failed += u64::from(run.failed);
+        let elapsed_ns = run.start.elapsed_ns();
+        if self.commandlog.is_over_threshold(LogReason::Slow, elapsed_ns) {
+            self.log_command(env, LogReason::Slow, run.command, run.args, elapsed_ns / 1000);
+        }
+        self.log_large_reply(env, run.command, run.args, bytes_out);
+    }
+
     /// Counts a call in the statistics only, and returns its run time in microseconds, as it was counted.
     #[inline(always)]
     pub fn count_call(&mut self, env: &Env, command: CommandRef, nanoseconds: u64, failed: bool) -> u64 {

@@ -2,7 +2,10 @@
 
 use json::{Budget, Node, Path};
 use resp::Reply;
-use search::{Error, Indexes, Job, Request, Results, Scope};
+use search::{
+    Collected, Collector, Error, Indexes, Merge, Order, Outcome, Question, Report, Step, Task, View, Wire,
+    Work,
+};
 use store::Keyspace;
 use store::types::Json;
 
@@ -95,6 +98,35 @@ pub(super) const EXPRESSION: Target = Target {
     brief_runs: 2_000,
 };
 
+pub(super) const PART: Target = Target {
+    name: "search-part",
+    about: "orders and reports that processes exchange for a search",
+    words: &["\0\0\0\0\0\0", "\x03\x01\0\0\0\0\0", "\x01"],
+    seeds: || {
+        let report = |line: &str, step| {
+            let mut order = Order { step, ..Order::default() };
+            Work::default().run(&parse(line.as_bytes()).ok()?, &mut order, view(), &mut || true).ok()?
+        };
+        let order =
+            report(PARTED[0], Step::Count).map(|it| Order { statistics: it.statistics, ..Order::default() });
+        let question =
+            Question { id: base::NodeId::from_random([0; 20]), opening: Some(Default::default()), order };
+        let reports =
+            PARTED.iter().map(|line| Outcome::Ok(report(line, Step::Find).expect("it is valid")).encode());
+        reports.chain([question.encode()]).collect()
+    },
+    run: |input| memory::capped(MEMORY_MAX, || answer(PARTED.map(|line| take_part(line, input).ok()))),
+    brief_runs: 1_000,
+};
+
+const PARTED: [&str; 5] = [
+    "FT.SEARCH\ni\nred dog\nWITHSCORES",
+    "FT.SEARCH\ni\n*=>[KNN 2 @v $p]\nSORTBY\nt\nDIALECT\n2\nPARAMS\n2\np\nab",
+    "FT.AGGREGATE\ni\n*\nGROUPBY\n1\n@t\nREDUCE\nSUM\n1\n@n",
+    "FT.TAGVALS\ni\ng",
+    "FT.INFO\ni",
+];
+
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
@@ -133,31 +165,55 @@ fn indexed_keys() -> (Keyspace, Indexes) {
     (keys, indexes)
 }
 
-fn search(start: &str, input: &[u8]) -> u64 {
+fn view() -> View<'static> {
     thread_local! {
         // It is never freed: the allocator of the keys may end first.
         static DATA: &'static (Keyspace, Indexes) = Box::leak(Box::new(indexed_keys()));
     }
     let (keys, indexes) = DATA.with(|data| *data);
-    let (index, text) = (
-        indexes.get(b"i").expect("it is defined"),
-        [start.as_bytes(), input, b"\nPARAMS\n2\np\nab"].concat(),
-    );
-    let run = || {
-        let request = &Request::parse(
-            index.definition(),
-            &Vec::from_iter(text.split(|byte| *byte == b'\n')),
-            MAXMEMORY,
-        )?;
-        let scope = Scope { request, index, keys, now_ms: 0, may_read: None };
-        let ((mut job, statistics), mut results, mut reply) =
-            (Job::begin(scope)?, Results::new(request), Reply::default());
-        while !results.work(request, job.is_done(), &mut || true)? {
-            job.run(scope, &statistics, &mut || true)?;
-            results.take_from(&mut job);
+    let index = indexes.get(b"i").expect("it is defined");
+    View { indexes, index, keys, now_ms: 0, filter: None, is_restricted: false }
+}
+
+fn parse(lines: &[u8]) -> Result<Task, Error> {
+    Task::parse(view().index.definition(), &Vec::from_iter(lines.split(|byte| *byte == b'\n')), MAXMEMORY)
+}
+
+/// Runs a part from `order` on, and merges it with the `other` report. Returns the magnitude of the reply.
+fn reply_to(task: &Task, mut order: Order, mut other: Report) -> Result<u32, Error> {
+    let (mut work, mut collector, mut reply) = (Work::default(), Collector::new(task), Reply::default());
+    loop {
+        if let Collected::All(mut results) = collector.work(task, view().index.definition(), &mut || true)? {
+            results.write(&mut reply, &mut || true);
+            return Ok(reply.len().ilog2());
         }
-        results.write(request, &mut reply);
-        Ok((reply.len().ilog2(), input.len().checked_ilog2()))
+        let Some(mut report) = work.run(task, &mut order, view(), &mut || true)? else { continue };
+        if order.step == Step::Count {
+            order = Order { statistics: report.statistics, ..Order::default() };
+        } else {
+            report.add(std::mem::take(&mut other));
+            collector.merge.add(report)?;
+        }
+    }
+}
+
+fn search(start: &str, input: &[u8]) -> u64 {
+    let text = [start.as_bytes(), input, b"\nPARAMS\n2\np\nab"].concat();
+    let run = || {
+        let task = parse(&text)?;
+        let order = Order { step: task.first_step(), ..Order::default() };
+        Ok((reply_to(&task, order, Report::default())?, input.len().checked_ilog2()))
     };
     answer(memory::capped(MEMORY_MAX, run).map_err(|Error(text)| String::from_iter(text.chars().take(9))))
+}
+
+/// Reads `input` both as an order and as a report.
+fn take_part(line: &str, input: &[u8]) -> Result<u32, Error> {
+    let (task, order) =
+        (parse(line.as_bytes())?, Question::decode(input).and_then(|question| question.order));
+    let (mut report, mut merge) =
+        (Outcome::decode(input).and_then(Result::ok).unwrap_or_default(), Merge::new(&task));
+    report.miscounted_slot();
+    merge.add(report.clone()).and_then(|()| merge.report())?;
+    reply_to(&task, order.unwrap_or_default(), report)
 }

@@ -56,4 +56,5 @@ pub const TARGETS: &[Target] = &[
     languages::PATH,
     languages::QUERY,
     languages::EXPRESSION,
+    languages::PART,
 ];

@@ -29,7 +29,7 @@ pub enum Service {
 
 fn serve(core: &mut Core, service: Service, request: &[u8], responder: Responder) {
     match service {
-        Service::Search => drop(responder),
+        Service::Search => crate::search::serve(core, request, responder),
 
         Service::Indexes => crate::definitions::indexes::serve(core, request, responder),
     }

@@ -10,10 +10,9 @@ use resp::Reply;
 use super::{conform, exchange, replay};
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::search::NEEDS_INGRESS;
 use crate::storage::LOADING;
 
-const NEEDS_INGRESS: Error =
-    Error::new("ERR search commands in a transaction or a script are supported only on the ingress port");
 const CANNOT_SAVE: Error = Error::new("MISCONF indexes.ledger cannot be written. See the log.");
 
 /// FT.CREATE, FT.ALTER, FT.DROPINDEX once its documents are gone, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL
@@ -50,7 +49,7 @@ pub fn define(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// The rules that hold only for clients.
-fn check(core: &Core, call: &Call<'_>) -> CommandResult {
+pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
     let args = call.args;
     let cost = match call.command.name {
         _ if core.env.process().core_count() > 1 && !core.coordinator.has_all() => return Err(NEEDS_INGRESS),

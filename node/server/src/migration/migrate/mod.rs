@@ -52,6 +52,8 @@ use crate::writes;
 pub struct Migrate {
     /// Keys that are being sent.
     pub(super) migrating_keys: MigratingKeys,
+    /// How many have begun.
+    pub(super) calls: u64,
     /// The MIGRATE that a resharding tool is expected to send next.
     expected_migrate: Option<ListedKeys>,
     pub(super) idle_connections: IdleConnections,
@@ -83,6 +85,7 @@ pub fn begin_migrate(
     context: ExecContext,
     proto: Proto,
 ) {
+    core.migration.migrate.calls += 1;
     let named = args.keys.len();
     args.keys.extend(extra);
     core.migration.migrate.migrating_keys.add(args.slot, &args.keys);

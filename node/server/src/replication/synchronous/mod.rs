@@ -111,7 +111,8 @@ pub fn confirm_writes(core: &mut Core) {
 
 fn drop_replies(core: &mut Core) {
     let Core { data, scripting, .. } = &*core;
-    let unfinished: Vec<_> = data.readers_of_long_replies().chain(scripting.suspended_caller()).collect();
+    let mut unfinished = Vec::from_iter(data.readers_of_long_replies().chain(scripting.suspended_caller()));
+    unfinished.extend(crate::search::drop_unconfirmed(core));
     drop_unconfirmed_replies(core, &unfinished);
 }
 

@@ -1,0 +1,101 @@
+//! FT.DROPINDEX with DD. The parts first delete the documents, and then the index is dropped as without DD. So the command
+//! can be repeated if it is interrupted.
+
+use base::Slot;
+use commands::table::{self, CommandRef, ServerCommand};
+use commands::{Args, CommandResult, Error};
+use resp::Reply;
+
+use crate::client::call::Call;
+use crate::client::connection::Client;
+use crate::client::exec_context::ExecContext;
+use crate::command::{Demand, Obstacle};
+use crate::core::Core;
+use crate::definitions::indexes;
+use crate::ingress;
+use crate::scripts::with_internal_client;
+use crate::search::query::gather;
+
+/// FT.DROPINDEX index [DD]
+pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (args, command, context) = (call.args, call.command, core.exec_context(call.client));
+    let deletes = args.len() == 3 && args.is(2, "dd") && !core.data.is_replaying();
+    if deletes {
+        indexes::conform(core);
+    }
+    if let Some(index) = core.data.indexes().get(args[1]).filter(|_| deletes) {
+        indexes::check(core, call)?;
+        let name = index.definition().name().to_vec();
+        let commands = vec![vec![command.name.into(), name.clone(), b"DD".to_vec()]];
+        if call.may_block {
+            return gather(
+                core,
+                call,
+                commands,
+                Box::new(move |core, _, _, _| drop_later(core, command, &name, context)),
+            );
+        }
+        gather(core, call, commands, Box::new(|_, _, _, _| Ok(true)))?;
+    }
+    indexes::define(core, call)
+}
+
+fn drop_definition(
+    core: &mut Core,
+    client: &mut Client,
+    command: CommandRef,
+    name: &[u8],
+    may_block: bool,
+) -> CommandResult {
+    let words = [b"FT.DROPINDEX", name];
+    let (kind, args) = (ServerCommand::FtDropindex, &Args::new(&words));
+    indexes::define(core, &mut Call { client, kind, command, args, may_block, part: None })
+}
+
+/// Drops the index as a new request of the blocked client would, and answers it. Returns false if that must wait.
+fn drop_later(
+    core: &mut Core,
+    command: CommandRef,
+    name: &[u8],
+    context: ExecContext,
+) -> Result<bool, Error> {
+    if core.begin_cross_core(true).is_err() {
+        return Ok(false);
+    }
+    let demand = Demand::request(command, command.flags);
+    if let Err(obstacle) =
+        ingress::admit_across_cores(core, demand, &Args::new(&[b"FT.DROPINDEX", name]), context)
+    {
+        core.end_cross_core(true);
+        return if let Obstacle::Later = obstacle { Ok(false) } else { Err(obstacle.into_error()) };
+    }
+    let Some(mut client) = core.clients.take(context.session) else {
+        let run = |core: &mut Core, client: &mut Client| drop_definition(core, client, command, name, false);
+        let outcome = with_internal_client(core, &mut Reply::default(), context, run);
+        core.end_cross_core(true);
+        return outcome.map(|()| true);
+    };
+    let (request, mut reply) = (ingress::open_request(core, &mut client), Reply::new(client.proto()));
+    std::mem::swap(client.reply_mut(), &mut reply);
+    let outcome = drop_definition(core, &mut client, command, name, true);
+    std::mem::swap(client.reply_mut(), &mut reply);
+    ingress::finish_cross_core(core, &mut client, request);
+    core.clients.put(client);
+    // Otherwise the client now waits until the other processes know.
+    if !reply.is_empty() {
+        core.send_blocked_reply(context, &reply, false);
+    }
+    outcome.map(|()| true)
+}
+
+/// Deletes keys of this core.
+pub(super) fn unlink(core: &mut Core, keys: Vec<(Slot, Vec<u8>)>) {
+    let command = table::find(b"unlink").expect("the table has UNLINK");
+    let (context, mut reply) =
+        (ExecContext { counts: false, ..ExecContext::replay(core.env.index(), 0) }, Reply::default());
+    for (slot, key) in keys {
+        // It cannot fail.
+        let _ = core.run_data(&mut reply, command, &Args::new(&[b"UNLINK", &key]), Some(slot), context);
+        reply.clear();
+    }
+}
