@@ -4,12 +4,13 @@
 //! less memory than a tree and needs no work for a reply. Only an array or an object with a long text is stored as a
 //! list of its children, so that a change of one child does not cost the time of all.
 //!
-//! - `parse`: makes the compact text. `text` finds its parts again.
+//! - `parse`: makes the compact text. `text` finds its parts again. `cbor` reads the form of Redis 8.8.
 //! - `node`: the stored form, and changes. [`Value`] reads both forms. `names` finds the children of an object.
 //! - `number`, `write`: numbers, and text with indentation or in parts.
 //! - [`path`]: finds values. `budget` limits what that may cost.
 
 mod budget;
+mod cbor;
 mod names;
 mod node;
 mod number;
@@ -24,6 +25,7 @@ mod write;
 use std::fmt;
 
 pub use budget::Budget;
+pub use cbor::text_of_cbor;
 pub use node::{Container, Node, Place};
 pub use number::Number;
 pub use path::Path;

@@ -17,6 +17,8 @@ use crate::types::ValueType;
 use crate::types::int::IntText;
 
 const MODULE: ModuleId = ModuleId::new(b"ReJSON-RL", 3);
+/// Redis 8.8 saves them as CBOR.
+const BINARY: ModuleId = ModuleId::new(b"ReJSON-RL", 4);
 
 /// A JSON document.
 #[derive(Clone)]
@@ -59,7 +61,7 @@ impl ValueType for Json {
 
     type SavePosition = TextCursor;
     type RewritePosition = TextCursor;
-    type Loader = ();
+    type Loader = ModuleId;
 
     fn encoding_name(&self) -> &'static str {
         "raw"
@@ -136,18 +138,24 @@ impl ValueType for Json {
         None
     }
 
-    fn begin_load(rdb_type: RdbType, _version: u16) -> Option<()> {
-        (rdb_type == RdbType::Module(MODULE)).then_some(())
+    fn begin_load(rdb_type: RdbType, _version: u16) -> Option<ModuleId> {
+        [MODULE, BINARY].into_iter().find(|module| rdb_type == RdbType::Module(*module))
     }
 
-    fn load_part((): &mut (), reader: &mut Reader<'_>, _: LoadContext<'_>) -> Read<Loaded<Json>> {
+    fn load_part(module: &mut ModuleId, reader: &mut Reader<'_>, _: LoadContext<'_>) -> Read<Loaded<Json>> {
         const NO_TEXT: ReadError = ReadError::Malformed("a JSON document that is not one text");
         (reader.length()? == part::STRING).then_some(()).ok_or(NO_TEXT)?;
         let text = reader.text()?;
         (reader.length()? == part::END).then_some(()).ok_or(NO_TEXT)?;
-        let root = Node::parse(text.as_bytes(&mut IntText::default()));
+        let buffer = &mut IntText::default();
+        let root = match *module {
+            BINARY => {
+                ::json::text_of_cbor(text.as_bytes(buffer)).and_then(|text| Node::parse(text.as_bytes()).ok())
+            }
+            _ => Node::parse(text.as_bytes(buffer)).ok(),
+        };
         root.map(|root| Loaded::Value(root.into()))
-            .map_err(|_| ReadError::Malformed("a JSON document that is malformed, or deeper than 127 levels"))
+            .ok_or(ReadError::Malformed("a JSON document that is malformed, or deeper than 127 levels"))
     }
 
     fn rewrite_part(&self, key: &[u8], from: Option<TextCursor>, out: &mut Writer) -> Option<TextCursor> {
