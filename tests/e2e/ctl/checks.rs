@@ -29,7 +29,7 @@ fn one_server_is_not_split_under_its_application() {
     let add = ["add", &name(&new)];
     assert_eq!(risks(&old, &add), ["plain_clients"]);
     client.lines(["FT.CREATE i SCHEMA n NUMERIC", "SELECT 3", "SET a 1"].map(String::from));
-    assert_eq!(risks(&old, &add), ["plain_clients", "databases", "search"]);
+    assert_eq!(risks(&old, &add), ["plain_clients", "databases"]);
     fails_with(old.port, &[&add[..], &["--yes"]].concat(), "cluster-layout replicated");
     fails_with(old.port, &["replace", &name(&old), &name(&new), "--yes"], "cannot serve the plain clients");
     assert_eq!(layout(old.port), [[2, 0, 16384]]);

@@ -222,7 +222,7 @@ fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeS
             }
         }
     }
-    // One node defines an index for its whole process.
+    // One node defines an index for the whole cluster.
     for command in &backup.summary.indexes {
         let name = command[1].escape_ascii();
         match targets[0].admin.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {

@@ -96,7 +96,7 @@ impl Roster {
         nodes
     }
 
-    /// Notes the machines that leave, and gives the newcomers the users, functions and indexes.
+    /// Notes the machines that leave, and gives the newcomers the users and functions.
     pub fn prepare(&self, session: &Session, change: &Change) -> Result<()> {
         change.removed.iter().for_each(|machine| Mark(&removal(machine)).put(session, &self.all, true));
         for id in &self.newcomers {
@@ -105,7 +105,7 @@ impl Roster {
             let copy = if self.is_for_group { setup::copy_users } else { setup::copy };
             match Setup::read(session, from).and_then(|model| copy(session, &model, to)) {
                 Err(why) if change.options.force => {
-                    say!("Warning: {to} may lack users, functions or indexes: {why}")
+                    say!("Warning: {to} may lack users or functions: {why}")
                 }
                 result => result?,
             }

@@ -174,8 +174,8 @@ impl Finder<'_> {
             self.add(
                 WARNING,
                 "search_down",
-                "Searches fail, because no process has all slots",
-                Node::answers,
+                "Searches fail, because a master is Redis, Valkey or an older Ringmaster",
+                |node| node.answers() && !node.line.slots.is_empty() && !node.info.searches_cluster(),
             );
         }
     }

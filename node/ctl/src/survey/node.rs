@@ -108,6 +108,11 @@ impl<T: Into<String>> FromIterator<(T, T)> for Info {
 }
 
 impl Info {
+    /// Whether it takes part in the searches of other processes.
+    pub fn searches_cluster(&self) -> bool {
+        self.number("ringmaster_cluster_search") > 0
+    }
+
     pub fn parse(text: &str) -> Info {
         text.lines().filter_map(|line| line.split_once(':')).collect()
     }

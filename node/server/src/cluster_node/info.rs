@@ -9,6 +9,7 @@ use crate::telemetry::Fields;
 pub fn add_connections(cluster: &Cluster, fields: &mut Fields) {
     fields.sum("cluster_connections", cluster.connection_count());
     fields.first("ringmaster_bus_access", cluster.bus_access());
+    fields.first("ringmaster_cluster_search", 1);
     fields.sum("ringmaster_bus_refused_links", cluster.refused_links());
 }
 

@@ -17,7 +17,7 @@ redis.register_function{{function_name='version', flags={{'no-writes'}}, callbac
 
 
 class Application:
-    """A cluster client, or a plain one. That also has a second database, keys of several slots in one command, and search."""
+    """A cluster client, or a plain one. That also has a second database, and keys of several slots in one command."""
 
     def __init__(self, is_plain, addresses):
         self.is_plain, self.addresses, self.password, self.versions = is_plain, addresses, "first", {1}
@@ -46,9 +46,11 @@ class Application:
     def begin(self):
         for n in range(DOCUMENTS):
             self.call(n, "HSET", f"app:doc:{n}", "text", "hello")
+        for line in "FT.CREATE notes PREFIX 1 app:doc: SCHEMA text TEXT", "FT.ALIASADD current notes":
+            self.call(0, *line.split())
         if self.is_plain:
             client = self.connect(self.addresses()[0])
-            for line in "FT.CREATE notes PREFIX 1 app:doc: SCHEMA text TEXT", "FT.ALIASADD current notes", "SELECT 1", "MSET app:a 1 app:b 2":
+            for line in "SELECT 1", "MSET app:a 1 app:b 2":
                 client.call(*line.split())
         self.thread.start()
 
@@ -90,7 +92,8 @@ class Application:
                 assert [it for it in stored if it in wanted] == wanted, f"{key} has {stored}, not {wanted}"
             for n in range(DOCUMENTS):
                 assert self.call(n, "HGET", f"app:doc:{n}", "text") == "hello", f"document {n} is lost"
-            for client in map(self.connect, self.addresses() if self.is_plain else []):
+            for client in map(self.connect, self.addresses()):
                 assert client.call("FT.SEARCH", "current", "hello", "LIMIT", 0, 0) == [DOCUMENTS], "a search misses documents"
-                client.call("SELECT", 1)
-                assert client.call("MGET", "app:a", "app:b") == ["1", "2"], "database 1 has lost keys"
+                if self.is_plain:
+                    client.call("SELECT", 1)
+                    assert client.call("MGET", "app:a", "app:b") == ["1", "2"], "database 1 has lost keys"

@@ -26,7 +26,7 @@ const SETTLING: Duration = Duration::from_secs(3);
 pub struct Intent {
     /// The shares after each stage.
     pub stages: Vec<Shares>,
-    /// The IDs of the nodes that first get the users, functions and indexes.
+    /// The IDs of the nodes that first get the users and functions.
     pub newcomers: Vec<String>,
     pub leaving: Vec<String>,
     pub is_for_group: bool,

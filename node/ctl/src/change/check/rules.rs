@@ -182,25 +182,28 @@ fn databases(it: &Situation) -> Vec<Finding> {
 }
 
 fn search(it: &Situation) -> Vec<Finding> {
-    let mut indexes = Vec::from_iter(it.check.usage.indexes.iter().cloned());
-    if let Some(present) = it.whole().filter(|_| it.is_done).map(|whole| whole.setup.index_names()) {
-        indexes.retain(|name| !present.contains(name));
-    }
-    let names = some_of(&indexes);
-    vec![match (it.former_whole(), it.whole()) {
-        _ if indexes.is_empty() => return vec![],
-        (_, Some(new)) if it.is_done => {
-            risk(format!("{} lacks these search indexes: {names}.", new.name), "Create them with FT.CREATE.")
-        }
-        (Some(_), None) => risk(
-            format!("Search needs all slots in one process, so these indexes would stop: {names}."),
-            USE_GROUP,
-        ),
-        (Some(_), Some(_)) if !it.check.intent.is_for_group => {
-            Warning("Searches fail until all slots have moved.".to_owned())
-        }
-        _ => return vec![],
-    }]
+    let describe = |process: &Process| {
+        let mut indexes = Vec::from_iter(it.check.usage.indexes.iter().cloned());
+        let is_worse = !process.after.served.is_empty()
+            && (process.before.served.is_empty() || process.before.serves_all());
+        let (what, way) = if is_worse && it.whole().is_none() && !process.cores[0].info.searches_cluster() {
+            (
+                "cannot search together with other machines, so these indexes would stop",
+                "Upgrade it to this version of Ringmaster.",
+            )
+        } else if it.is_done && process.before.served.is_empty() && is_worse {
+            let present = process.setup.index_names();
+            indexes.retain(|name| !present.contains(name));
+            (
+                "lacks these search indexes",
+                "All machines need this version, and the same cluster-secret or masterauth.",
+            )
+        } else {
+            return None;
+        };
+        (!indexes.is_empty()).then(|| risk(format!("{} {what}: {}.", process.name, some_of(&indexes)), way))
+    };
+    it.processes.iter().filter_map(describe).collect()
 }
 
 fn memory(it: &Situation) -> Vec<Finding> {
