@@ -1,6 +1,7 @@
 //! `indexes.ledger`. It exists while the process has peers, and its ledger has entries.
 
 use std::cell::RefCell;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -18,6 +19,8 @@ use crate::storage::folders::replace_file;
 pub(super) struct Saves {
     /// The position that the file has; `None` without a file.
     saved: Option<u64>,
+    /// The hash of its directory, which CONFIG SET can change.
+    dir: u64,
     is_running: bool,
     has_failed: bool,
 }
@@ -30,6 +33,10 @@ impl Saves {
 
 fn path(config: &Config) -> PathBuf {
     Path::new(&config.general.dir).join("indexes.ledger")
+}
+
+fn dir(config: &Config) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(&config.general.dir)
 }
 
 pub(super) fn load(config: &Config, state: &mut State) {
@@ -46,7 +53,7 @@ pub(super) fn load(config: &Config, state: &mut State) {
             path.display()
         );
     }
-    state.saves.saved = wanted(state);
+    (state.saves.saved, state.saves.dir) = (wanted(state), dir(config));
 }
 
 fn wanted(state: &State) -> Option<u64> {
@@ -60,10 +67,11 @@ pub(super) fn is_due(state: &State) -> bool {
 /// Waits until the file has the ledger as it is now, or that has failed.
 pub(super) async fn save(core: &RefCell<Core>) {
     let (shared, path) = (core.borrow().shared.clone(), path(core.borrow().env.config()));
+    let dir = dir(core.borrow().env.config());
     let (position, bytes) = loop {
         {
             let state = &mut *shared.indexes.lock();
-            if !is_due(state) {
+            if !is_due(state) && (state.saves.dir == dir || wanted(state).is_none()) {
                 return;
             }
             if !std::mem::replace(&mut state.saves.is_running, true) {
@@ -77,7 +85,7 @@ pub(super) async fn save(core: &RefCell<Core>) {
         None if path.exists() => durable::remove(&path),
         None => Ok(()),
     };
-    let saves = Saves { saved: position, is_running: false, has_failed: outcome.is_err() };
+    let saves = Saves { saved: position, dir, is_running: false, has_failed: outcome.is_err() };
     let before = std::mem::replace(&mut shared.indexes.lock().saves, saves);
     if let Some(e) = outcome.err().filter(|_| !before.has_failed) {
         warning!(
