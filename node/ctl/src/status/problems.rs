@@ -175,7 +175,7 @@ impl Finder<'_> {
                 WARNING,
                 "search_down",
                 "Searches fail, because a master is Redis, Valkey or an older Ringmaster",
-                |node| node.answers() && !node.line.slots.is_empty() && !node.info.searches_cluster(),
+                |node| node.answers() && node.has_slots() && !node.info.searches_cluster(),
             );
         }
     }

@@ -128,6 +128,7 @@ async fn check_data(world: &'static World) -> Vec<View> {
         followers::compare(world).await?;
         let views = healed(world).await?;
         read_all_records(world).await?;
+        definitions_agree(world, &views).await?;
         compare_replicas(world, &views).await?;
         compare_libraries(world, &views).await?;
         count_keys(world, &views).await.map(|()| views)
@@ -228,6 +229,18 @@ pub async fn digest(world: &'static World, node: Node) -> Result<String, Unmet> 
     // The spare machine reaches no replica, so with synchronous replication it refuses DBSIZE.
     let keys = if world.setup.is_synchronous { Value::Null } else { answer(world, node, "DBSIZE").await? };
     Ok(format!("{libraries} libraries, and {keys} keys in database 0, with the digest {digest}"))
+}
+
+/// Checks that all nodes of the cluster have the same indexes and aliases.
+async fn definitions_agree(world: &'static World, views: &[View]) -> Result<(), Unmet> {
+    let first = answer(world, views[0].node, "FT._LIST DEFINITIONS").await?;
+    for View { node, .. } in views {
+        let own = answer(world, *node, "FT._LIST DEFINITIONS").await?;
+        if own != first {
+            return Err((HEALS, format!("{node} has the indexes {own}, but {} has {first}", views[0].node)));
+        }
+    }
+    Ok(())
 }
 
 /// The names of the search indexes of a process that has all slots.

@@ -153,6 +153,7 @@ pub(super) fn take_heard(core: &mut Core) {
     }
     let owners = || core.cluster.nodes().filter(|node| node.is_voter());
     let decides = !has_ledger && owners().all(|owner| owner.takes_calls() != Some(true));
+    let is_ringmaster = master.is_some_and(|master| master.process.is_some());
     let is_with_master = |node: &Node| {
         master.is_some_and(|it| it.id == node.id || it.process.is_some() && it.process == node.process)
     };
@@ -168,8 +169,8 @@ pub(super) fn take_heard(core: &mut Core) {
             Heard::Change(command) if !has_ledger => apply(core, &command),
             Heard::Flush if !has_ledger => shared.indexes.change(|state| state.ledger.keep_only(&[], now_ms)),
             Heard::Snapshot(commands) if decides => shared.indexes.change(|state| {
-                // Another shard of Redis may have other indexes.
-                if has_all_slots {
+                // Another shard of Redis may have other indexes, and a server without search has none.
+                if has_all_slots && (is_ringmaster || !commands.is_empty()) {
                     state.ledger.keep_only(&commands, now_ms);
                 }
                 commands.iter().for_each(|command| state.ledger.record(command, now_ms));
