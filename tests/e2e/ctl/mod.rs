@@ -6,6 +6,7 @@ mod checks;
 mod definitions;
 mod files;
 mod group;
+mod indexes;
 mod setup;
 mod shortfalls;
 mod zones;

@@ -1,0 +1,123 @@
+//! Index definitions reach all machines, and come from Redis.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kit::{Client, Process, Value, ringmaster, wait_until};
+
+use super::{machine, text};
+use crate::one_server::{Server, expect};
+
+const PATIENT: [&str; 4] = ["--appendonly", "yes", "--cluster-node-timeout", "20000"];
+
+fn sample(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("regression/released/0.3.0/indexes").join(name)
+}
+
+fn definitions(port: u16) -> String {
+    let line = |command: &Value| Vec::from_iter(command.items().iter().map(Value::text)).join(" ");
+    match Client::connect(port).line("FT._LIST DEFINITIONS") {
+        Value::Error(why) => why,
+        list => Vec::from_iter(list.items().iter().map(line)).join(";"),
+    }
+}
+
+fn all_get(machines: &[&Process], wanted: &str) {
+    wait_until(wanted, || machines.iter().all(|machine| definitions(machine.port) == wanted));
+}
+
+/// Repeats each command while the server is not ready for it.
+fn define(machine: &Process, lines: &str) {
+    for line in lines.split(';') {
+        wait_until(line, || Client::connect(machine.port).line(line) == Value::ok());
+    }
+}
+
+#[test]
+fn a_machine_that_joins_or_was_down_gets_all_changes_and_undoes_none() {
+    let (mut old, mut new) =
+        (machine(&[&PATIENT[..], &["--bootstrap", "yes"]].concat()), ringmaster(1, &PATIENT));
+    let first = "FT.CREATE gone SCHEMA a TAG;FT.CREATE kept SCHEMA a TAG;FT.ALIASADD now gone";
+    old.connect_when_ok();
+    define(&old, first);
+    define(&new, "FT.CREATE kept SCHEMA z TAG;FT.CREATE gone SCHEMA z TAG;FT.DROPINDEX gone");
+    define(&new, &format!("CLUSTER MEET 127.0.0.1 {}", old.port));
+    all_get(&[&old, &new], first);
+    // It has no slots, so its flush drops nothing. Its reply to a change waits for its file.
+    define(&new, "FLUSHALL;FT.ALIASADD other gone;CLUSTER SAVECONFIG");
+    all_get(&[&old, &new], &format!("{first};FT.ALIASADD other gone"));
+    new.kill();
+    define(
+        &old,
+        "FT.ALIASUPDATE now kept;FT.DROPINDEX gone;FT.ALTER now SCHEMA ADD b TEXT;CLUSTER SAVECONFIG",
+    );
+    old.kill();
+    [&mut new, &mut old].into_iter().for_each(|machine| machine.restart(&[]).unwrap());
+    all_get(&[&old, &new], "FT.CREATE kept SCHEMA a TAG b TEXT;FT.ALIASADD now kept");
+    define(&old, "FLUSHALL");
+    all_get(&[&old, &new], "");
+
+    new.kill();
+    fs::copy(sample("indexes.ledger"), new.folder.join("indexes.ledger")).unwrap();
+    new.restart(&[]).unwrap();
+    all_get(&[&old, &new], "FT.CREATE saved SCHEMA t TEXT;FT.ALIASADD all saved");
+}
+
+#[test]
+fn a_peer_without_the_password_neither_gets_nor_changes_an_index() {
+    let (locked, stranger) = (ringmaster(1, &["--bootstrap", "yes"]), ringmaster(1, &[]));
+    let owner = &mut locked.connect_when_ok();
+    expect(owner, "CONFIG SET requirepass secret;AUTH secret;FT.CREATE own SCHEMA a TAG", "+OK");
+    define(&stranger, &format!("FT.CREATE other SCHEMA a TAG;CLUSTER MEET 127.0.0.1 {}", locked.port));
+    wait_until("it refuses", || locked.log().contains("Refused to share searches"));
+    expect(owner, "FT._LIST", "*[own]");
+    all_get(&[&stranger], "FT.CREATE other SCHEMA a TAG");
+    define(&stranger, "CONFIG SET masterauth secret");
+    all_get(&[&stranger], "FT.CREATE other SCHEMA a TAG;FT.CREATE own SCHEMA a TAG");
+}
+
+/// `tests/stack/migrate.py` has had Redis Stack write the sample: a snapshot, and then commands.
+#[test]
+fn the_indexes_of_redis_come_with_its_files() {
+    for cores in [1, 2] {
+        let mut server = Server::start(cores, &["--appendonly", "yes"]);
+        server.process.kill();
+        fs::remove_dir_all(&server.process.folder).unwrap();
+        kit::copy_folder(&sample("of-redis"), &server.process.folder.join("appendonlydir"));
+        for _ in 0..2 {
+            server.crash_and_restart(&[]);
+            let client = &mut server.client();
+            expect(client, "FT._LIST", "*[books, late, things]");
+            expect(client, "FT.SEARCH {books}now @year>=3 DIALECT 2 LIMIT 0 0", "*[:7]");
+            expect(client, "FT.SEARCH things @color:{red} LIMIT 0 0", "*[:10]");
+            expect(client, "DBSIZE", ":20");
+        }
+    }
+    let target = Server::start(1, &[]);
+    let base = sample("of-redis/appendonly.aof.2.base.rdb");
+    super::fails_with(target.process.port, &["restore", text(&base)], "shapes: ");
+    expect(&mut target.client(), "FT.SEARCH {books}now Haus LIMIT 0 0", "*[:10]");
+}
+
+#[test]
+fn a_document_of_redis_8_8_is_read_or_refused() {
+    let server = Server::start(1, &[]);
+    let mut client = server.client();
+    let mut restore = |cbor: &[u8]| {
+        let body = [b"\x07\x81E\xe2R8\xdf\x91,\x04\x05", &[cbor.len() as u8][..], cbor, b"\0\x0c\0"].concat();
+        let shift = |crc: u64, _| crc >> 1 ^ ((crc & 1) * 0x95ac_9329_ac4b_c9b5);
+        let crc = body.iter().fold(0, |crc, byte| (0..8).fold(crc ^ u64::from(*byte), shift));
+        let payload = [&body[..], &crc.to_le_bytes()].concat();
+        (client.call(&[&b"RESTORE"[..], b"k", b"0", &payload, b"REPLACE"]) == Value::ok())
+            .then(|| client.line("JSON.GET k").text())
+    };
+    let mixed =
+        b"\xa2\x61a\x86\x19\x03\xe8\x38\x63\xf9\x3c\0\xfb\x3f\xf1\x99\x99\x99\x99\x99\x9a\xf5\xf6\x61\"\x80";
+    assert_eq!(restore(mixed).unwrap(), r#"{"a":[1000,-100,1.0,1.1,true,null],"\"":[]}"#);
+    let typed =
+        b"\x84\xd8\x40\x41\xff\xd8\x4d\x44\xfe\xff\0\x01\xd8\x55\x44\0\0\xc0\x3f\xda\0\x01\0\0\x42\x20\xc0";
+    assert_eq!(restore(typed).unwrap(), "[[255],[-2,256],[1.5],[-2.5]]");
+    for bad in [&mixed[..9], b"\xa1\x01\x01", b"\xd8\x55\x41\0", b"\xf9\x7c\0", b"\x9b\xff\0\0\0\0\0\0\0"] {
+        assert_eq!(restore(bad), None);
+    }
+}
