@@ -2,8 +2,8 @@
 //!
 //! This is the only file that uses glommio's executor. It avoids these weaknesses of version 0.12:
 //!
-//! - The executor can go to sleep for good while tasks are ready. So a timer runs as long as a file is open, and an idle
-//!   thread waits outside of the executor.
+//! - If the executor is preempted before it has run a task, it goes to sleep although tasks are ready, and without a timer
+//!   for good. So it has no time slices, and there is always a later timer. See [`tick`].
 //! - It panics if a file is removed while it opens it. So it opens a descriptor that we hold, by its name in `/proc`.
 //! - It panics without io_uring, if it may not read `/sys`, and if `statfs` fails. So these are tried first.
 //! - They may still fail a moment later. It also panics if it cannot start its helper thread or enter its rings. See
@@ -20,6 +20,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use std::{fs, io, thread};
 
+use futures_lite::future::poll_once;
 use glommio::io::{DmaBuffer, DmaFile, OpenOptions};
 use glommio::{GlommioError, LocalExecutor, LocalExecutorBuilder, Placement, Task, spawn_local, timer};
 
@@ -30,6 +31,9 @@ use crate::log::{notice, warning};
 
 /// How often a thread with open files looks for new ones.
 const TICK: Duration = Duration::from_millis(5);
+
+/// Longer than the thread ever waits for a CPU. The tasks are short, and need no preemption.
+const NO_TIME_SLICE: Duration = Duration::from_secs(24 * 3600);
 
 /// Reads or writes in progress for each file.
 const DEPTH: usize = 4;
@@ -72,12 +76,11 @@ pub(super) fn start(cpus: Option<Mask>) -> io::Result<Sender<Job>> {
     let run = move || {
         stand_aside(cpus);
         let jobs = QUEUE.with(|queue| queue.get_or_init(|| Rc::new(jobs)).clone());
-        let executor =
-            executor(cpus).inspect_err(|e| notice!("Direct I/O is not available ({e}). Files are buffered."));
-        for job in jobs.iter() {
-            match &executor {
-                Ok(executor) => executor.run(serve(admit(job), &jobs)),
-                Err(_) => fall_back(job),
+        match executor(cpus) {
+            Ok(executor) => executor.run(serve(&jobs)),
+            Err(e) => {
+                notice!("Direct I/O is not available ({e}). Files are buffered.");
+                jobs.iter().for_each(fall_back);
             }
         }
     };
@@ -94,7 +97,11 @@ fn executor(cpus: Option<Mask>) -> io::Result<LocalExecutor> {
         _ => {}
     }
     // Its own buffers count as locked memory, so it gets the least. Ours are larger anyway.
-    Ok(LocalExecutorBuilder::new(Placement::Unbound).io_memory(0).ring_depth(32).make()?)
+    Ok(LocalExecutorBuilder::new(Placement::Unbound)
+        .io_memory(0)
+        .ring_depth(32)
+        .preempt_timer(NO_TIME_SLICE)
+        .make()?)
 }
 
 fn fall_back(job: Job) {
@@ -121,16 +128,25 @@ fn admit(job: Job) -> impl Future<Output = ()> {
     }
 }
 
-/// Runs the `first` task, and the jobs that come meanwhile.
-async fn serve(first: impl Future<Output = ()> + 'static, jobs: &Receiver<Job>) {
-    spawn_local(first).detach();
-    loop {
-        jobs.try_iter().for_each(|job| drop(spawn_local(admit(job)).detach()));
-        if OPEN.with_borrow(BTreeMap::is_empty) {
-            return;
+/// Runs the jobs. While there are none, it blocks the whole executor.
+async fn serve(jobs: &Receiver<Job>) {
+    let begin = |job| drop(spawn_local(admit(job)).detach());
+    for first in jobs {
+        begin(first);
+        while !OPEN.with_borrow(BTreeMap::is_empty) {
+            jobs.try_iter().for_each(begin);
+            tick().await;
         }
-        timer::sleep(TICK).await;
     }
+}
+
+/// Sleeps for [`TICK`]. The executor may fall asleep after that timer has fired, so ever later ones stand by to wake it.
+async fn tick() {
+    let mut alarms: Vec<_> = (1..=12).map(|power| timer::Timer::new(TICK * 4u32.pow(power))).collect();
+    for alarm in &mut alarms {
+        poll_once(alarm).await;
+    }
+    timer::sleep(TICK).await;
 }
 
 /// `None` if the file cannot be opened for direct I/O.
