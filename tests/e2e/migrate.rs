@@ -223,6 +223,24 @@ fn move_keys(from: &mut Client, port: u16, options: &str, keys: &[String]) -> Va
 }
 
 #[test]
+fn a_blocked_consumer_is_sent_after_its_stream() {
+    let (server, mut from, _to) = giving(2);
+    for key in ["{foo}0", "{foo}1"] {
+        let lines = ["MULTI", &format!("DEL {key}"), &format!("XGROUP CREATE {key} g $ MKSTREAM"), "EXEC"];
+        from.lines(lines.map(String::from));
+    }
+    let [mut of_one, mut of_both] = ["{foo}0 >", "{foo}0 {foo}1 > >"].map(|streams| {
+        let mut consumer = Client::connect(server.port + 1);
+        consumer.send(format!("XREADGROUP GROUP g c BLOCK 0 STREAMS {streams}\r\n").as_bytes());
+        consumer
+    });
+    from.wait_for_blocked(2);
+    assert_eq!(move_keys(&mut from, server.port, "", &["{foo}0".into()]), Value::ok());
+    assert_eq!(of_one.read().unwrap().text(), format!("ASK {FOO} 127.0.0.1:{}", server.port));
+    assert!(of_both.read().unwrap().text().starts_with("TRYAGAIN"));
+}
+
+#[test]
 fn who_walks_a_slot_is_met_half_way() {
     let (server, mut from, mut to) = giving(200);
     let count = |client: &mut Client| client.line(&format!("CLUSTER COUNTKEYSINSLOT {FOO}"));

@@ -14,7 +14,7 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
-use crate::route::{Route, RouteFlags, blocked_client_error, core_of_node};
+use crate::route::{Route, RouteFlags, blocked_client_error, core_of_node, refusal};
 
 /// How often a wait is passed on in a row. The limit breaks a loop between cores that each take the other for the owner.
 const HOPS_MAX: u8 = 8;
@@ -63,11 +63,19 @@ pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
     core.serve_blocked();
 }
 
-/// Sends a wait after its keys if MIGRATE has taken them to a sibling. Returns whether it did.
+/// Sends a wait after its keys if MIGRATE has taken them to a sibling, or redirects it. Returns whether it is gone.
 pub(super) fn follow_migrated_keys(core: &mut Core, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
     let Some(wait) = core.blocked.get(session) else { return false };
+    // Other commands can wait without their keys until the slot has moved. This one would report that its group is gone.
+    let needs_keys = wait.is_xreadgroup() && core.cluster.migrating_to(slot).is_some();
     match core.route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
-        Route::Ask(node) => pass_wait(core, session, node),
+        Route::Ask(node) if pass_wait(core, session, node) => true,
+        route @ (Route::Ask(_) | Route::Refuse(_)) if needs_keys => {
+            let transport = core.clients.of(session).map(|client| client.transport()).unwrap_or_default();
+            let error = refusal(route, &core.cluster, slot, transport);
+            cancel_blocked(core, session, Some(&error));
+            true
+        }
         _ => false,
     }
 }
