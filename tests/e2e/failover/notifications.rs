@@ -33,11 +33,12 @@ fn slots_that_move_are_told_to_those_who_ask() {
         assert_eq!(client.line(&format!("CLIENT MAINT_NOTIFICATIONS {bad}")).text(), "ERR syntax error");
     }
     let others =
-        [&["CLIENT MAINT_NOTIFICATIONS OFF"][..], &["RESET", "HELLO 3"], &["HELLO 2"]].map(|lines| {
-            let mut other = listen(from);
-            lines.iter().for_each(|line| drop(other.line(line)));
-            other
-        });
+        [&["CLIENT MAINT_NOTIFICATIONS OFF"][..], &["RESET", "HELLO 3"], &["HELLO 2"], &["SUBSCRIBE news"]]
+            .map(|lines| {
+                let mut other = listen(from);
+                lines.iter().for_each(|line| drop(other.line(line)));
+                other
+            });
     let id = ask(to, "CLUSTER MYID");
     assert_eq!(ask(from, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 9 20 20 NODE {id}")), "OK");
     assert_eq!(push(&mut client), r#""SMIGRATING" "0-9,20""#);

@@ -25,6 +25,7 @@ pub fn subscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandRes
         acknowledge(core, call, kind, kind.subscribed(), Some(&name));
     }
     call.client.set_subscriber(true);
+    core.maintenance.unsubscribe(call.client.session());
     update_interests(core);
     Ok(())
 }

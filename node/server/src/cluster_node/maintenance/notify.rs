@@ -12,6 +12,7 @@
 //! - node-redis fails on SMIGRATED to a node that it knows as a replica, so a failover is not told as a move of slots.
 //! - It and redis-py split an address at every colon, so moves with IPv6 addresses are left to MOVED.
 //! - go-redis rejects SMIGRATED without a move. All take MIGRATED as the end instead.
+//! - go-redis takes any push to a subscriber for a message, and fails. So a subscription turns them off.
 //! - Jedis rejects a push without `shards`, a JSON array of names.
 
 use std::collections::BTreeMap;
