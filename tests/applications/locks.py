@@ -26,7 +26,7 @@ def fail_over(deployment, fault, victim):
 def count_double_holds(hosts, top, mode, synchronous, options):
     deployment = DEPLOYMENTS[mode, "ringmaster"](hosts, top / f"{mode}-synchronous-{synchronous}", options.cores, options.timeout,
                                                  f"--synchronous-replication {synchronous} --cluster-role-balance-delay 1000")
-    programs = Programs(["locks"], deployment)
+    programs = Programs(["locks"], deployment, interval=options.interval)
     doubles = lambda: sum(event.kind == "wrong" for event in programs.events)
 
     def await_work(steps):

@@ -27,7 +27,14 @@ $report = fn($event, $text = '') => print($now() . " $name $event " . strtr($tex
 $tags = explode(' ', getenv('TAGS'));
 $report('begins');
 echo "ready\n";
-for ($turn = 0; ; usleep(1000 * getenv('INTERVAL'))) {
+// Like PHP-FPM, this replaces a worker that has crashed.
+$supervisor = getmypid();
+while (pcntl_fork()) {
+    pcntl_wait($status);
+    $report('error', 'the worker has crashed');
+    usleep(1000 * getenv('INTERVAL'));
+}
+for ($turn = 0; posix_getppid() == $supervisor; usleep(1000 * getenv('INTERVAL'))) {
     [$key, $value] = [$tags[$turn % count($tags)] . $name, $now()];
     try {
         $client ??= connect($argv[1]);

@@ -17,7 +17,6 @@ HERE = pathlib.Path(__file__).resolve().parent
 BUILT = HERE.parents[1] / "target/applications"
 JAVA, GO, PHP = ["lettuce", "jedis", "redisson", "spring"], ["go-redis", "rueidis", "asynq"], ["phpredis", "predis"]
 JVM = "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC"
-INTERVAL = 0.2
 Event = collections.namedtuple("Event", "time feature kind text")
 
 
@@ -49,9 +48,9 @@ def build(libraries):
 class Programs:
     """The applications on these libraries, at work on a deployment."""
 
-    def __init__(self, libraries, deployment, tuned=False):
+    def __init__(self, libraries, deployment, tuned=False, interval=0.2):
         self.events, self.ready, self.top, certificates = [], [], deployment.top, deployment.certificates
-        environment = os.environ | deployment.environment() | {"INTERVAL": str(int(INTERVAL * 1000))} | ({"TUNED": "yes"} if tuned else {})
+        environment = os.environ | deployment.environment() | {"INTERVAL": str(int(interval * 1000))} | ({"TUNED": "yes"} if tuned else {})
         lines = [f"php -d display_errors=stderr {HERE}/main.php {name}" for name in libraries if name in PHP]
         if names := [name for name in libraries if name in GO]:
             lines.append(f"{BUILT}/go {' '.join(names)}")
@@ -64,7 +63,7 @@ class Programs:
             with open(self.top / "applications.log", "a") as log:
                 self.processes.append(spawn(line, env=environment, stdout=subprocess.PIPE, stderr=log, text=True, errors="replace"))
             threading.Thread(target=self.read, args=self.processes[-1:], daemon=True).start()
-            wait_until("the application has started", lambda: self.check_alive() or self.ready == self.processes)
+            wait_until("the application has started", lambda: self.check_alive() or self.ready == self.processes, 600)
         self.features = {event.feature for event in self.events if event.kind == "begins"}
 
     def read(self, process):

@@ -58,15 +58,17 @@ def reshard(deployment):
 
 
 def balance(deployment):
-    """A hot key makes `slot-balance auto` move a slot of the applications. Valkey is told to make such a move."""
+    """Hot keys make `slot-balance auto` move a slot of the applications. Valkey is told to make such a move."""
     if isinstance(deployment, ValkeySentinel):
         return calm(deployment)
     masters = deployment.masters()
     source = owner(masters, SLOTS[0])
-    key = next(key for key in map("hot{}".format, itertools.count()) if owner(masters, slot_of(key)) == source)
+    others = (key for key in map("hot{}".format, itertools.count()) if owner(masters, slot_of(key)) == source)
+    # The hottest slot moves first, if it fits on another core.
+    keys = [TAGS[0]] * 2 + list(itertools.islice(others, 4 * deployment.cores))
 
     def heat():
-        for _ in range(30):
+        for key in keys:
             deployment.call(source.address, "EVAL", "for i = 1, 500000 do end", 1, key)
             time.sleep(0.005)
     if isinstance(deployment, Ours):
@@ -74,7 +76,7 @@ def balance(deployment):
         until("the slot has moved", lambda: owner(deployment.nodes(source.address), SLOTS[0]).id != source.id or heat())
         deployment.call(source.address, "CONFIG", "SET", "slot-balance", "off")
     else:
-        for _ in range(10):
+        for _ in range(20):
             heat()
         move_atomically(deployment, SLOTS[0], source, next(node for node in masters if node != source and node.address[0] == source.address[0]))
 

@@ -1,47 +1,50 @@
 """The table of library by scenario."""
 import collections, itertools, statistics, time
 
-from deployments import DEPLOYMENTS
-from programs import INTERVAL, Programs
+from deployments import DEPLOYMENTS, TAGS
+from programs import Programs
 from scenarios import SCENARIOS
 
 Result = collections.namedtuple("Result", "errors lost pause failure")
-# More than the steps between two errors of Spring's expiry check, if no event ever arrives.
-STEPS = 13
+READS = {"stream": ["XRANGE", "-", "+"], "hash": ["HKEYS"], "list": ["LRANGE", 0, -1]}
 
 
-def elements(deployment, address, key):
-    kind = deployment.call(address, "TYPE", key)
-    if kind == "stream":
-        return {fields[1] for _, fields in deployment.call(address, "XRANGE", key, "-", "+")}
-    return set(deployment.call(address, *(["HKEYS", key] if kind == "hash" else ["LRANGE", key, 0, -1])))
+def elements(client, keys):
+    """Yields each key with each of its elements."""
+    kinds = client.pipeline([client.encode(["TYPE", key]) for key in keys], 200)
+    reads = [READS.get(kind, READS["list"]) for kind in kinds]
+    replies = client.pipeline([client.encode([read[0], key, *read[1:]]) for key, read in zip(keys, reads)], 200)
+    for key, kind, reply in zip(keys, kinds, replies):
+        yield from ((key, element[1][1] if kind == "stream" else element) for element in reply)
 
 
 def lost_writes(deployment, events):
     """The acknowledged writes that the masters lack, also those of earlier scenarios."""
-    route, found, lost = deployment.router(), {}, set()
-    for event in events:
-        if event.kind == "wrote":
-            *keys, element = event.text.split()
-            found.update((key, elements(deployment, route(key), key)) for key in keys if key not in found)
-            if not any(element in found[key] for key in keys):
-                lost.add(event)
-    return lost
+    writes, route = {event: event.text.split() for event in events if event.kind == "wrote"}, deployment.router()
+    # The order is kept, because an element may move on to the next key meanwhile.
+    keys = sorted(dict.fromkeys(key for words in writes.values() for key in words[:-1]), key=route)
+    found = {pair for address, own in itertools.groupby(keys, route) for pair in elements(deployment.connect(address), list(own))}
+    return {event for event, (*keys, element) in writes.items() if not any((key, element) in found for key in keys)}
 
 
-def observe(deployment, programs, scenario, patience, known_losses):
+def settle(programs, options):
+    """A feature has recovered when it has worked on each tag, and for longer than a session of Spring takes to expire."""
+    return programs.settle(max(len(TAGS), 2 / options.interval + 3), options.patience)
+
+
+def observe(deployment, programs, scenario, options, known_losses):
     """The result of each feature."""
     began, first = time.time(), len(programs.events)
     scenario(deployment)
     deployment.heal()
-    stuck = programs.settle(STEPS, patience)
+    stuck = settle(programs, options)
     ended, events = time.time(), programs.events[:]
     lost = lost_writes(deployment, events) - known_losses
     known_losses |= lost
     for feature in sorted(programs.features):
         own = [event for event in events[first:] if event.feature == feature]
         moments = [began, *(event.time for event in own if event.kind == "ok"), ended]
-        pause = max(later - earlier for earlier, later in itertools.pairwise(moments)) - INTERVAL
+        pause = max(later - earlier for earlier, later in itertools.pairwise(moments)) - options.interval
         failure = next((event.text for event in own if event.kind == "wrong"), "it does not recover" if feature in stuck else None)
         yield feature, Result(sum(event.kind == "error" for event in own), sum(event.feature == feature for event in lost), pause, failure)
 
@@ -51,10 +54,10 @@ def run_scenarios(deployment, options):
     for name in options.scenarios * options.rounds:
         if not programs:
             deployment.flush()
-            programs = Programs(options.libraries, deployment, options.tuned)
-            programs.settle(STEPS, options.patience)
+            programs = Programs(options.libraries, deployment, options.tuned, options.interval)
+            settle(programs, options)
         print(time.strftime("%T"), deployment.top.name, name, flush=True)
-        results = dict(observe(deployment, programs, SCENARIOS[name], options.patience, losses))
+        results = dict(observe(deployment, programs, SCENARIOS[name], options, losses))
         with open(deployment.top / "features.log", "a") as log:
             for feature, result in results.items():
                 print(name, feature, result.errors, result.lost, f"{result.pause:.2f}", result.failure or "", file=log)
