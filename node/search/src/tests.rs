@@ -74,7 +74,15 @@ impl Process {
 
     fn view(&self, core: usize) -> View<'_> {
         let ((keys, indexes), now_ms) = (&self.cores[core], self.now_ms);
-        View { indexes, index: indexes.get(b"i").unwrap(), keys, now_ms, filter: None, is_restricted: false }
+        View {
+            indexes,
+            index: indexes.get(b"i").unwrap(),
+            keys,
+            slots: base::SLOT_COUNT / self.cores.len(),
+            now_ms,
+            filter: None,
+            is_restricted: false,
+        }
     }
 
     /// Runs a search one step at a time, and `between` after each.

@@ -70,6 +70,10 @@ impl Doc {
         &self.name[2..]
     }
 
+    fn has_hash_tag(&self) -> bool {
+        base::hash_tag(self.key()).len() < self.key().len()
+    }
+
     pub(crate) fn slot(&self) -> Slot {
         Slot::new(u16::from_be_bytes([self.name[0], self.name[1]])).expect("a name begins with a slot")
     }
@@ -105,6 +109,8 @@ pub struct Index {
     pub(crate) columns: Vec<Column>,
     /// The number of words in all documents.
     pub(crate) total_length: u64,
+    /// The number of keys with a hash tag. Only the others are spread evenly over the slots.
+    pub(crate) tagged: u64,
     /// It grows with each change.
     pub(crate) version: u64,
     pub(crate) failures: Failures,
@@ -142,6 +148,7 @@ impl Index {
             docs: Table::default(),
             all: RoaringBitmap::new(),
             total_length: 0,
+            tagged: 0,
             version: 0,
             failures: Failures::default(),
             timed: BTreeSet::new(),
@@ -235,6 +242,7 @@ impl Index {
         self.changes.resize(self.changes.len().max((id / GROUP) as usize + 1), 0);
         self.ids.insert(name, id);
         self.all.insert(id);
+        self.tagged += u64::from(self.doc(id).has_hash_tag());
         id
     }
 
@@ -247,6 +255,7 @@ impl Index {
         // The lowest is the first in its blocks of postings.
         let Some(id) = self.gone.min() else { return false };
         self.set(id, self.columns.iter().map(|_| Cell::Missing).collect(), None);
+        self.tagged -= u64::from(self.doc(id).has_hash_tag());
         self.ids.remove(&self.docs.remove(id).expect("the number is in use").name);
         self.all.remove(id)
     }

@@ -58,6 +58,8 @@ pub struct Scope<'a> {
     pub index: &'a Index,
     /// Its keys.
     pub keys: &'a Keyspace,
+    /// The number of slots of the core.
+    pub slots: usize,
     /// Unix time in ms.
     pub now_ms: u64,
     /// Whether the user may read a key; `None` for all keys.

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use base::probe;
+use base::{SLOT_COUNT, probe};
 use roaring::RoaringBitmap;
 
 use super::pace::{Pace, Step};
@@ -14,6 +14,10 @@ use crate::scalar::Scalar;
 /// A walk for a range also follows this many of the nearest outside it, or it would end before it gets there.
 const RANGE_BREADTH: usize = 8;
 
+/// However few slots a core has, it must still find its own nearest document. See [`Scope::breadth`].
+const SHARE_MIN: f64 = 1.0 / 8.0;
+const BREADTH_MIN: usize = 10;
+
 /// How many times as long as in a scan a comparison takes in a walk.
 const WALK_COST: usize = 2;
 
@@ -21,6 +25,14 @@ impl<'a> Scope<'a> {
     fn target(self, at: usize) -> (&'a Target, &'a Vectors) {
         let target = &self.request.query.targets[at];
         (target, self.index.vectors(target.field))
+    }
+
+    /// This core's part of EF_RUNTIME. A core with an eighth of the slots has about an eighth of the nearest documents, and
+    /// a third of EF_RUNTIME then gives the recall of a single graph. With hash tags it may have them all.
+    fn breadth(self, nearest: &Nearest) -> Option<usize> {
+        let share = if self.index.tagged == 0 { self.slots as f64 / SLOT_COUNT as f64 } else { 1.0 };
+        let part = (nearest.ef? as f64 * share.max(SHARE_MIN).sqrt()).ceil() as usize;
+        nearest.ef.min(Some(part.max(nearest.count).max(BREADTH_MIN)))
     }
 
     /// The exact distance from a vector of the query, with the precision of Redis.
@@ -162,7 +174,7 @@ impl Job {
         pace: &mut Pace<'_>,
     ) -> Step {
         let (both @ (target, vectors), cost) = (scope.target(nearest.target), scope.request.query.cost);
-        if let Some(count) = nearest.ef.filter(|_| nearest.count > 0) {
+        if let Some(count) = scope.breadth(nearest).filter(|_| nearest.count > 0) {
             let mut sweep = mem::take(&mut self.sweep);
             let is_wanted = &|id| self.candidates.contains(id) && self.accepts(scope, id);
             let goal = Goal { probe: &target.probe, count, is_wanted, radius: None };

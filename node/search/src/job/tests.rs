@@ -54,7 +54,14 @@ impl Core {
     }
 
     fn scope<'a>(&'a self, request: &'a Request) -> Scope<'a> {
-        Scope { request, index: self.indexes.get(b"i").unwrap(), keys: &self.keys, now_ms: 0, may_read: None }
+        Scope {
+            request,
+            index: self.indexes.get(b"i").unwrap(),
+            keys: &self.keys,
+            slots: base::SLOT_COUNT,
+            now_ms: 0,
+            may_read: None,
+        }
     }
 
     /// Does one step. Returns whether the job is done.

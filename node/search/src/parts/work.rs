@@ -20,6 +20,8 @@ pub struct View<'a> {
     pub index: &'a Index,
     /// Its keys.
     pub keys: &'a Keyspace,
+    /// The number of slots of the core.
+    pub slots: usize,
     /// Unix time in ms.
     pub now_ms: u64,
     /// Whether a key counts; `None` if all do.
@@ -53,10 +55,10 @@ impl Work {
         view: View<'_>,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<Option<Report>> {
-        let View { index, keys, now_ms, filter, .. } = view;
+        let View { index, keys, slots, now_ms, filter, .. } = view;
         match task {
             Task::Find(request) => {
-                self.find(order, Scope { request, index, keys, now_ms, may_read: filter }, goes_on)
+                self.find(order, Scope { request, index, keys, slots, now_ms, may_read: filter }, goes_on)
             }
             Task::Tags(field) => {
                 let (mut tags, mut run) = (Vec::new(), Vec::new());

@@ -115,6 +115,24 @@ fn knn_is_complete_if_what_its_walk_has_found_is_removed() {
 }
 
 #[test]
+fn a_core_walks_less_of_its_graph_unless_keys_have_hash_tags() {
+    let steps = |key: fn(u64) -> String| {
+        let schema = "SCHEMA v VECTOR HNSW 10 M 2 EF_CONSTRUCTION 8 TYPE UINT8 DIM 6 DISTANCE_METRIC L2";
+        let (mut process, random, mut steps) = (Process::new(8, schema), &mut Random::new(1), 0);
+        let on_one_core = |key: &String| base::key_slot(key.as_bytes()).index().is_multiple_of(8);
+        for key in (0..).map(key).filter(on_one_core).take(500) {
+            process.hash(&key, &[b"v".to_vec(), draw(random).to_vec()]);
+        }
+        process.settle(true);
+        let command = words("FT.SEARCH i *=>[KNN·1·@v·$q·EF_RUNTIME·120] DIALECT 2 PARAMS 2 q zzzzzz");
+        process.run(&command, |_| steps += 1).unwrap();
+        steps
+    };
+    let (spread, tagged) = (steps(|n| n.to_string()), steps(|n| format!("{{{n}}}")));
+    assert!(spread + 4 < tagged, "{spread} and {tagged} steps");
+}
+
+#[test]
 fn json_and_hashes_have_the_same_distances() {
     for (name, element) in crate::schema::Element::ALL {
         let field = format!("v VECTOR FLAT 6 TYPE {name} DIM 3 DISTANCE_METRIC COSINE");

@@ -299,13 +299,21 @@ impl Part {
                 && inquiry.readable.iter().all(|patterns| patterns.iter().any(|it| it.matches(key)))
         };
         let filter = (!holding.has_all() || !inquiry.readable.is_empty()).then_some::<KeyFilter<'_>>(&counts);
-        let now_ms = core.env.now_ms();
+        let (now_ms, slots) = (core.env.now_ms(), core.cluster.shard_slots().len());
         core.data.update_indexes(now_ms, |indexes, keys| {
             let index = indexes.get(inquiry.definition.name()).expect("it was checked in this slice");
             run(
                 &mut self.work,
                 &inquiry.task,
-                View { indexes, index, keys, now_ms, filter, is_restricted: !inquiry.readable.is_empty() },
+                View {
+                    indexes,
+                    index,
+                    keys,
+                    slots,
+                    now_ms,
+                    filter,
+                    is_restricted: !inquiry.readable.is_empty(),
+                },
             )
         })
     }

@@ -172,7 +172,7 @@ fn view() -> View<'static> {
     }
     let (keys, indexes) = DATA.with(|data| *data);
     let index = indexes.get(b"i").expect("it is defined");
-    View { indexes, index, keys, now_ms: 0, filter: None, is_restricted: false }
+    View { indexes, index, keys, slots: base::SLOT_COUNT, now_ms: 0, filter: None, is_restricted: false }
 }
 
 fn parse(lines: &[u8]) -> Result<Task, Error> {
