@@ -289,7 +289,9 @@ impl Job {
             ids.clear();
             let last =
                 self.matcher.score_ahead(Formula { scope, statistics }, &self.candidates, self.next, pace)?;
-            for id in self.candidates.range(self.next..).take(base::probe::limit(STEP, 2)) {
+            for id in
+                self.candidates.range(self.next..).take(base::probe::limit(scope.distances_a_step(STEP), 2))
+            {
                 ids.push(id);
                 self.next = id + 1;
                 if id >= last || self.matcher.is_single(scope, id) {
@@ -339,7 +341,9 @@ impl Job {
         );
         good.iter().for_each(|(id, _)| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
         for (id, score) in good {
-            self.offer(scope, id, scope.rank(id, score), score)?;
+            if !self.is_too_far(scope, id) {
+                self.offer(scope, id, scope.rank(id, score), score)?;
+            }
         }
         Ok(())
     }

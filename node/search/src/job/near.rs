@@ -9,6 +9,7 @@ use super::pace::{Pace, Step};
 use super::{Job, Rank, Scope, Statistics};
 use crate::index::{DocId, Goal, Near, Vectors, Walk, exact_distance};
 use crate::query::{Nearest, Target};
+use crate::request::{Origin, Output, Page};
 use crate::scalar::Scalar;
 
 /// A walk for a range also follows this many of the nearest outside it, or it would end before it gets there.
@@ -33,6 +34,12 @@ impl<'a> Scope<'a> {
         let share = if self.index.tagged == 0 { self.slots as f64 / SLOT_COUNT as f64 } else { 1.0 };
         let part = (nearest.ef? as f64 * share.max(SHARE_MIN).sqrt()).ceil() as usize;
         nearest.ef.min(Some(part.max(nearest.count).max(BREADTH_MIN)))
+    }
+
+    /// For how many documents a step can find the exact distances, at `most`.
+    pub(super) fn distances_a_step(self, most: usize) -> usize {
+        let count = self.request.query.targets.len();
+        (0..count).map(|at| self.target(at).1.step().div_ceil(4 * count)).fold(most, usize::min)
     }
 
     /// The exact distance from a vector of the query, with the precision of Redis.
@@ -165,6 +172,19 @@ impl Sweep {
 }
 
 impl Job {
+    /// Whether the hits are ordered by a distance, and a document loses even without the exact one.
+    #[inline]
+    pub(super) fn is_too_far(&self, scope: Scope<'_>, id: DocId) -> bool {
+        let Output::Page(Page { order: Some(Origin::Distance(at)), is_descending: false, .. }) =
+            &scope.request.output
+        else {
+            return false;
+        };
+        let (target, vectors) = scope.target(*at);
+        let worst = self.worst().and_then(|worst| worst.rank.0.number());
+        worst.is_some_and(|worst| vectors.bounds(&target.probe, id).is_some_and(|[least, _]| least > worst))
+    }
+
     /// Finds the hits of KNN among the candidates.
     pub(super) fn visit_nearest(
         &mut self,

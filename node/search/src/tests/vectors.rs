@@ -115,6 +115,18 @@ fn knn_is_complete_if_what_its_walk_has_found_is_removed() {
 }
 
 #[test]
+fn a_wide_range_is_counted_and_sorted_exactly() {
+    let mut space = Space::new("FLAT 6", 300);
+    let (target, all) = space.target();
+    for (order, (distance, key)) in [("ASC", all[4]), ("DESC", all[195])] {
+        let query = format!("@v:[VECTOR_RANGE·{}·$q]=>{{$YIELD_DISTANCE_AS:d}}", all[199].0);
+        let line = format!("FT.SEARCH i {query} SORTBY d {order} RETURN 1 d LIMIT 4 1 DIALECT 2 PARAMS 2 q");
+        let reply = space.process.run(&[words(&line), vec![target.to_vec()]].concat(), |_| ());
+        assert_eq!(reply.unwrap(), format!("200 {key} d {distance}"));
+    }
+}
+
+#[test]
 fn a_core_walks_less_of_its_graph_unless_keys_have_hash_tags() {
     let steps = |key: fn(u64) -> String| {
         let schema = "SCHEMA v VECTOR HNSW 10 M 2 EF_CONSTRUCTION 8 TYPE UINT8 DIM 6 DISTANCE_METRIC L2";
