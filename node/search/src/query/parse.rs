@@ -54,7 +54,7 @@ pub(super) struct Parser<'a> {
     nesting: usize,
     /// The text fields that a word is looked for in now.
     fields: Vec<usize>,
-    /// As in Redis, a word after `-` or `~` stands only for itself.
+    /// As in Redis, a word after `-` stands only for itself.
     stems: bool,
 }
 
@@ -254,7 +254,8 @@ impl<'a> Parser<'a> {
         match next {
             b'-' | b'~' if self.number_len() == 0 => {
                 self.rest = &self.rest[1..];
-                let stems = std::mem::replace(&mut self.stems, false);
+                let stems = self.stems;
+                self.stems &= next == b'~';
                 let ends: &[u8] = if next == b'-' { b"-~\"" } else { b"~" };
                 let child = if self.context.dialect == 1 { self.sequence(ends) } else { self.term() }?;
                 self.stems = stems;
