@@ -70,8 +70,8 @@ fn unmeasured(name: &'static str) -> (&'static str, Item<'static>) {
     (name, Item::Number(f64::NAN))
 }
 
-fn zeros(names: &[&'static str]) -> Item<'static> {
-    Item::Map(names.iter().map(|name| (*name, Item::Count(0))).collect(), None)
+fn counts<const N: usize>(names: [&'static str; N], counts: [usize; N]) -> Item<'static> {
+    Item::Map(names.into_iter().zip(counts.map(|count| Item::Count(count as u64))).collect(), None)
 }
 
 fn name_of<T: PartialEq>(all: &[(&'static str, T)], wanted: T) -> Item<'static> {
@@ -158,7 +158,7 @@ impl Summary {
     }
 
     /// Writes the reply.
-    pub fn write(&self, definition: &Definition, reply: &mut Reply) {
+    pub fn write(&self, definition: &Definition, cursors: [usize; 4], reply: &mut Reply) {
         let mut rule = vec![
             ("key_type", text(if definition.is_json { "JSON" } else { "HASH" })),
             ("prefixes", Item::List(definition.prefixes.iter().map(|prefix| Item::Text(prefix)).collect())),
@@ -199,8 +199,11 @@ impl Summary {
             ("hash_indexing_failures", Item::Count(self.failures.count)),
             ("indexing", Item::Count(self.is_busy.into())),
             ("percent_indexed", Item::Number(1.0 - self.unread_keys as f64 / self.keys.max(1) as f64)),
-            ("gc_stats", zeros(&["bytes_collected", "total_ms_run", "total_cycles"])),
-            ("cursor_stats", zeros(&["global_idle", "global_total", "index_capacity", "index_total"])),
+            ("gc_stats", counts(["bytes_collected", "total_ms_run", "total_cycles"], [0; 3])),
+            (
+                "cursor_stats",
+                counts(["global_idle", "global_total", "index_capacity", "index_total"], cursors),
+            ),
         ];
         if definition.has_own_stop_words {
             pairs.push((

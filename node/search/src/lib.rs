@@ -9,6 +9,7 @@
 //! - `document`, `text`: read the fields of a key, and split text into words.
 //! - `index`: the structures that find documents.
 //! - `query`, `request`: the query language, and the options of FT.SEARCH.
+//! - `hybrid`: FT.HYBRID, which is two searches.
 //! - `job`: finds, scores and loads the documents of one core.
 //! - `parts`: what cores and processes ask of each other, and the merging of their hits.
 //! - `aggregate`, `results`, `info`: the steps of FT.AGGREGATE, and the replies.
@@ -21,6 +22,7 @@ macro_rules! error {
 mod aggregate;
 mod catalog;
 mod document;
+mod hybrid;
 mod index;
 mod info;
 mod job;
@@ -38,7 +40,9 @@ mod words;
 
 use std::fmt;
 
+pub use aggregate::{PackedRows, Paging};
 pub use catalog::{Indexes, is_alias};
+pub use hybrid::Fusion;
 pub use index::{Index, TagCursor};
 pub use info::Summary;
 pub use job::{Job, KeyFilter, Scope, Statistics};

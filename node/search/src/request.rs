@@ -6,14 +6,14 @@ use std::sync::atomic::AtomicUsize;
 
 use json::Budget;
 
-use crate::aggregate::{self, Stage};
+use crate::aggregate::{self, Paging, Stage};
 use crate::document::Form;
 use crate::parts::Leaders;
 use crate::query::{self, Context, Node, Query};
 use crate::schema::{Definition, Kind, Source};
 use crate::text::{Bytes, Language};
 use crate::words::Words;
-use crate::{Error, Result, shown};
+use crate::{Error, Result, hybrid, shown};
 
 /// The most results of a search, including those that LIMIT skips.
 pub(crate) const RESULTS_MAX: usize = 1_000_000;
@@ -84,10 +84,12 @@ pub struct Request {
     pub(crate) scorer: Option<Scorer>,
     pub(crate) loads: Loads,
     pub(crate) output: Output,
+    /// WITHCURSOR
+    pub(crate) paging: Option<Paging>,
     /// TIMEOUT in milliseconds; 0 for none.
     pub timeout_ms: u64,
     /// The most memory for its results on all cores, in bytes; 0 for no limit.
-    maxmemory: usize,
+    pub(crate) maxmemory: usize,
     pub(crate) leaders: Leaders,
     /// About the sum of the most memory that each of its jobs has had for results.
     pub(crate) kept_bytes: AtomicUsize,
@@ -141,7 +143,7 @@ impl<'a> Options<'a> {
             }
             "LANGUAGE" => self.context.language = Language::named(&words.keyword(option)?)?,
             "HIGHLIGHT" | "SUMMARIZE" | "EXPLAINSCORE" | "EXPANDER" | "PAYLOAD" | "WITHPAYLOADS"
-            | "WITHSORTKEYS" | "WITHCURSOR" | "WITHOUTCOUNT" | "FORMAT" => {
+            | "WITHSORTKEYS" | "WITHOUTCOUNT" | "FORMAT" => {
                 return Err(Error::unsupported(option));
             }
             _ => return Ok(false),
@@ -193,11 +195,14 @@ pub(crate) fn limit(words: &mut Words<'_>) -> Result<(usize, usize)> {
 }
 
 impl Request {
-    /// Parses a whole FT.SEARCH or FT.AGGREGATE on the index with this definition.
+    /// Parses a whole FT.SEARCH or FT.AGGREGATE, or a search of FT.HYBRID, on the index with this definition.
     ///
     /// # Errors
     /// It is malformed, or asks for something that is not supported.
     pub fn parse(definition: &Arc<Definition>, command: &[&[u8]], maxmemory: usize) -> Result<Request> {
+        if command.first().is_some_and(|name| hybrid::SIDES.contains(name)) {
+            return hybrid::request(definition, command, maxmemory);
+        }
         let budget = &Budget::for_parsing();
         let words = &mut Words(command);
         let is_search = words.keyword("the command")? == "FT.SEARCH";
@@ -259,10 +264,8 @@ impl Request {
         let names = Names { budget, definition, query: &query, dialect: options.context.dialect };
         let (scorer, timeout_ms, keys) =
             (options.scorer, options.timeout_ms, std::mem::take(&mut options.keys));
+        let paging = plan.paging;
         let (loads, output) = if is_search { names.page(options)? } else { plan.finish(&names)? };
-        if loads.named.len() > LOADS_MAX {
-            return Err(error!("ERR at most {LOADS_MAX} fields can be loaded"));
-        }
         let needs_scores = match &output {
             Output::Page(page) => {
                 page.shows_scores || page.order.is_none() && page.count > 0 && query.has_scores()
@@ -276,6 +279,7 @@ impl Request {
             scorer: needs_scores.then_some(scorer),
             loads,
             output,
+            paging,
             timeout_ms,
             maxmemory,
             leaders: Leaders::default(),
@@ -285,13 +289,7 @@ impl Request {
 
     /// Checks the memory of results: that on this core, and that on all.
     pub(crate) fn check_bytes(&self, here: usize, everywhere: usize) -> Result<()> {
-        if here > RESULT_BYTES_MAX {
-            Err(error!("ERR the results need more than 1GB of memory"))
-        } else if self.maxmemory > 0 && everywhere > self.maxmemory {
-            Err(error!("{OUT_OF_MEMORY}"))
-        } else {
-            Ok(())
-        }
+        check_bytes(self.maxmemory, here, everywhere)
     }
 
     /// The definition of its index.
@@ -300,12 +298,27 @@ impl Request {
     }
 }
 
+/// See [`Request::check_bytes`].
+pub(crate) fn check_bytes(maxmemory: usize, here: usize, everywhere: usize) -> Result<()> {
+    if here > RESULT_BYTES_MAX {
+        Err(error!("ERR the results need more than 1GB of memory"))
+    } else if maxmemory > 0 && everywhere > maxmemory {
+        Err(error!("{OUT_OF_MEMORY}"))
+    } else {
+        Ok(())
+    }
+}
+
+pub(crate) fn check_loads(count: usize) -> Result<()> {
+    if count > LOADS_MAX { Err(error!("ERR at most {LOADS_MAX} fields can be loaded")) } else { Ok(()) }
+}
+
 /// Says what the names in a request stand for.
 pub(crate) struct Names<'a> {
     pub(crate) definition: &'a Definition,
-    query: &'a Query,
-    budget: &'a Budget,
-    dialect: usize,
+    pub(crate) query: &'a Query,
+    pub(crate) budget: &'a Budget,
+    pub(crate) dialect: usize,
 }
 
 impl Names<'_> {
@@ -369,11 +382,7 @@ impl Names<'_> {
             let identifier = identifier.strip_prefix(b"@").unwrap_or(identifier);
             pairs.push((identifier, if words.take("AS") { words.next("AS")? } else { identifier }));
         }
-        if pairs.len() > LOADS_MAX {
-            Err(error!("ERR at most {LOADS_MAX} fields can be loaded"))
-        } else {
-            Ok(pairs)
-        }
+        check_loads(pairs.len()).map(|()| pairs)
     }
 
     fn page(&self, options: Options<'_>) -> Result<(Loads, Output)> {

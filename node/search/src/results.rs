@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use resp::{Proto, Reply};
 
-use crate::aggregate::Pipeline;
+use crate::aggregate::{Paging, Pipeline};
 use crate::parts::Found;
 use crate::request::Output;
 use crate::scalar::Row;
@@ -73,7 +73,7 @@ impl Collector {
             {
                 let pipeline = self.pipeline.get_or_insert_with(|| Pipeline::new(stages));
                 let has_all = !has_more && !self.merge.needs_round();
-                has_more |= !pipeline.work(request, stages, has_all, goes_on)? && has_all;
+                has_more |= !pipeline.work(request.maxmemory, stages, has_all, goes_on)? && has_all;
             }
             match has_more {
                 false if self.merge.needs_round() => return Ok(Collected::NeedsRound),
@@ -117,28 +117,43 @@ impl Collector {
 
     fn finish(&mut self, task: &Task, definition: &Arc<Definition>) -> Results {
         let (shown, mut total) = (std::mem::take(&mut self.shown), self.merge.sum.total);
+        let mut paging = None;
         let body = match task {
-            Task::Find(request) => {
-                let Output::Page(page) = &request.output else {
-                    let (total, rows) = self.pipeline.take().map(Pipeline::finish).unwrap_or_default();
-                    return Results::of_rows(total, rows);
-                };
-                total = if request.query.nearest.is_some() { self.seen as u64 } else { total };
-                Body::Page { shown, shows_scores: page.shows_scores, has_content: page.has_content }
-            }
+            Task::Find(request) => match &request.output {
+                Output::Page(page) => {
+                    total = if request.query.nearest.is_some() { self.seen as u64 } else { total };
+                    Body::Page { shown, shows_scores: page.shows_scores, has_content: page.has_content }
+                }
+                Output::Stages(_) => {
+                    let (count, rows) = self.pipeline.take().map(Pipeline::finish).unwrap_or_default();
+                    (total, paging) = (count, request.paging);
+                    Body::Rows(rows.into())
+                }
+            },
             Task::Tags(_) | Task::Delete => Body::Tags(shown),
-            Task::Describe => {
-                Body::Summary(Box::new(self.merge.sum.summary.take().unwrap_or_default()), definition.clone())
-            }
+            Task::Describe => Body::Summary(Box::new(self.merge.sum.summary.take().unwrap_or_default())),
         };
-        Results { total, body, has_begun: false }
+        Results {
+            definition: definition.clone(),
+            paging,
+            cursor_stats: [0; 4],
+            total,
+            body,
+            has_begun: false,
+        }
     }
 }
 
 /// What a command has found.
 pub struct Results {
+    /// That of the index.
+    pub definition: Arc<Definition>,
+    /// The client has asked for a cursor.
+    pub paging: Option<Paging>,
+    /// For FT.INFO, which needs them from the server.
+    pub cursor_stats: [usize; 4],
     /// The number of results before LIMIT.
-    total: u64,
+    pub(crate) total: u64,
     /// What is left to write.
     body: Body,
     has_begun: bool,
@@ -148,13 +163,18 @@ enum Body {
     Page { shown: VecDeque<Shown>, shows_scores: bool, has_content: bool },
     Rows(VecDeque<Row>),
     Tags(VecDeque<Shown>),
-    Summary(Box<Summary>, Arc<Definition>),
+    Summary(Box<Summary>),
 }
 
 impl Results {
-    /// Those of FT.AGGREGATE.
-    pub(crate) fn of_rows(total: u64, rows: Vec<Row>) -> Results {
-        Results { total, body: Body::Rows(rows.into()), has_begun: false }
+    /// Takes the first result of FT.SEARCH.
+    pub(crate) fn next_document(&mut self) -> Option<Shown> {
+        if let Body::Page { shown, .. } = &mut self.body { shown.pop_front() } else { None }
+    }
+
+    /// Takes the first result of FT.AGGREGATE.
+    pub(crate) fn next_row(&mut self) -> Option<Row> {
+        if let Body::Rows(rows) = &mut self.body { rows.pop_front() } else { None }
     }
 
     /// Writes more of the reply, as long as `goes_on` says so. Returns whether it is complete.
@@ -166,7 +186,7 @@ impl Results {
                 }
                 Body::Rows(rows) => begin_results(reply, self.total, rows.len(), 1),
                 Body::Tags(tags) => reply.set(tags.len()),
-                Body::Summary(summary, definition) => summary.write(definition, reply),
+                Body::Summary(summary) => summary.write(&self.definition, self.cursor_stats, reply),
             }
         }
         while (0..STEP).all(|_| self.body.write_next(reply).is_some()) {
@@ -174,9 +194,8 @@ impl Results {
                 return false;
             }
         }
-        if reply.proto == Proto::Resp3 && matches!(self.body, Body::Page { .. } | Body::Rows(_)) {
-            reply.simple("warning");
-            reply.array(0);
+        if matches!(self.body, Body::Page { .. } | Body::Rows(_)) {
+            end_results(reply);
         }
         true
     }
@@ -202,13 +221,7 @@ impl Body {
                 }
                 write_content(has_content.then_some(&row), reply);
             }
-            Body::Rows(rows) => {
-                let row = rows.pop_front()?;
-                if reply.proto == Proto::Resp3 {
-                    reply.map(2);
-                }
-                write_content(Some(&row), reply);
-            }
+            Body::Rows(rows) => write_row(&rows.pop_front()?, reply),
             Body::Tags(tags) => reply.bulk(&tags.pop_front()?.0),
             Body::Summary(..) => return None,
         }
@@ -224,7 +237,7 @@ fn label(name: &str, reply: &mut Reply) {
 }
 
 /// In RESP2 each of the `count` results is `width` elements of one array.
-fn begin_results(reply: &mut Reply, total: u64, count: usize, width: usize) {
+pub(crate) fn begin_results(reply: &mut Reply, total: u64, count: usize, width: usize) {
     if reply.proto != Proto::Resp3 {
         reply.array(1 + width * count);
         return reply.integer(total as i64);
@@ -238,14 +251,33 @@ fn begin_results(reply: &mut Reply, total: u64, count: usize, width: usize) {
     reply.array(count);
 }
 
+pub(crate) fn end_results(reply: &mut Reply) {
+    if reply.proto == Proto::Resp3 {
+        reply.simple("warning");
+        reply.array(0);
+    }
+}
+
+/// A result of FT.AGGREGATE.
+pub(crate) fn write_row(row: &Row, reply: &mut Reply) {
+    if reply.proto == Proto::Resp3 {
+        reply.map(2);
+    }
+    write_content(Some(row), reply);
+}
+
+pub(crate) fn write_fields(row: &Row, reply: &mut Reply) {
+    reply.map(row.len());
+    for (name, value) in row {
+        reply.bulk(name);
+        value.write(reply);
+    }
+}
+
 fn write_content(row: Option<&Row>, reply: &mut Reply) {
     if let Some(row) = row {
         label("extra_attributes", reply);
-        reply.map(row.len());
-        for (name, value) in row {
-            reply.bulk(name);
-            value.write(reply);
-        }
+        write_fields(row, reply);
     }
     if reply.proto == Proto::Resp3 {
         reply.simple("values");

@@ -197,7 +197,7 @@ fn steps_of_an_aggregation() {
         ),
         ("LOAD 1 @__key GROUPBY 0 REDUCE FIRST_VALUE 4 @__key BY @n DESC AS k", "1 k b"),
         ("GROUPBY 0 REDUCE COUNT 0 AS c FILTER @n>1", "Property `n` not loaded nor in pipeline"),
-        ("WITHCURSOR", "ERR WITHCURSOR is not supported"),
+        ("WITHOUTCOUNT", "ERR WITHOUTCOUNT is not supported"),
     ] {
         assert_eq!(shop.ask(&format!("FT.AGGREGATE i * {steps}")), reply);
     }

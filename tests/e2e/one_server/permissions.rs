@@ -5,7 +5,8 @@ use kit::Client;
 
 use super::{Server, expect};
 
-const SETUP: &str = "FLUSHALL;FT.CREATE staff PREFIX 1 s: SCHEMA g TAG;FT.ALIASADD all staff;HSET s:1 g secret;\
+const SETUP: &str = "FLUSHALL;FT.CREATE staff PREFIX 1 s: SCHEMA g TAG \
+                     v VECTOR FLAT 6 TYPE INT8 DIM 1 DISTANCE_METRIC L2;FT.ALIASADD all staff;HSET s:1 g secret;\
                      FT.CREATE own PREFIX 1 o: SCHEMA g TAG";
 
 /// Calls that reach the index `staff` or its keys, each with what its reply has if it is allowed.
@@ -20,6 +21,7 @@ const SEARCH_CALLS: &[(&str, &str)] = &[
     ("ft.create new PREFIX 2 o: s: SCHEMA g TAG", "OK"),
     ("ft.dropindex all", "OK"),
     ("ft.dropindex staff DD", "OK"),
+    ("ft.hybrid all SEARCH * VSIM @v x LOAD *", "secret"),
     ("ft.info all", "num_docs, :1"),
     ("ft.search staff *", "secret"),
     ("ft.tagvals staff g", "secret"),
@@ -60,7 +62,8 @@ fn each_search_command_obeys_each_kind_of_rule() {
         ("multi", server.client()),
         ("lua", server.client()),
     ];
-    for row in rows().filter(|row| row.group == Group::Search) {
+    // A cursor belongs to one user: see `aggregation`.
+    for row in rows().filter(|row| row.group == Group::Search && row.name != "ft.cursor") {
         let calls =
             Vec::from_iter(SEARCH_CALLS.iter().filter(|(line, _)| line.split(' ').next() == Some(row.name)));
         assert!(!calls.is_empty(), "{} needs a call in this test", row.name);

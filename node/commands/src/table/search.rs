@@ -101,6 +101,17 @@ pub(super) const ROWS: &[Command] = &[
         ..SEARCH_ROW
     },
     Command {
+        name: "ft.cursor",
+        arity: -4,
+        syntax: "(READ|DEL) index #cursor [COUNT #count]",
+        flags: READONLY,
+        reach: Reach::Index(IndexUse::Filters),
+        summary: "Reads the next rows of an aggregation, or deletes its cursor.",
+        cross_core: CrossCore::Search,
+        run: Run::Server(ServerCommand::FtCursor),
+        ..SEARCH_ROW
+    },
+    Command {
         name: "ft.dropindex",
         arity: -2,
         syntax: "index [DD]",
@@ -109,6 +120,18 @@ pub(super) const ROWS: &[Command] = &[
         reach: Reach::Index(IndexUse::Changes(1)),
         summary: "Deletes an index, and with DD its documents.",
         run: Run::Server(ServerCommand::FtDropindex),
+        ..SEARCH_ROW
+    },
+    Command {
+        name: "ft.hybrid",
+        arity: -7,
+        syntax: "index SEARCH query [option...] VSIM field vector [option...]",
+        flags: READONLY,
+        reach: Reach::Index(IndexUse::Filters),
+        since: "8.4.0",
+        summary: "Combines a search for text with one for a vector.",
+        cross_core: CrossCore::Search,
+        run: Run::Server(ServerCommand::FtHybrid),
         ..SEARCH_ROW
     },
     Command {

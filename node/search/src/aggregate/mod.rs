@@ -2,9 +2,11 @@
 //!
 //! - This file: parses the steps. `pipeline` runs them.
 //! - `expression`: APPLY and FILTER. `calendar`: their dates. `reduce`: REDUCE.
+//! - `pages`: the rows of a cursor.
 
 mod calendar;
 mod expression;
+mod pages;
 mod pipeline;
 mod reduce;
 
@@ -12,11 +14,12 @@ use std::collections::BTreeSet;
 
 pub(crate) use expression::Expression;
 use json::Budget;
+pub use pages::{PackedRows, Paging};
 pub(crate) use pipeline::Pipeline;
 use reduce::Reducer;
 
 use crate::document::Form;
-use crate::request::{Loads, Names, Origin, Output, RESULTS_MAX, limit};
+use crate::request::{Loads, Names, Origin, Output, RESULTS_MAX, check_loads, limit};
 use crate::scalar::{Row, Scalar};
 use crate::text::Bytes;
 use crate::words::Words;
@@ -37,6 +40,19 @@ pub(crate) enum Stage {
     },
 }
 
+impl Stage {
+    /// The names that it reads.
+    pub(crate) fn inputs(&self) -> Vec<&Bytes> {
+        match self {
+            Stage::Apply(expression, _) | Stage::Filter(expression) => expression.properties.iter().collect(),
+            Stage::Group(keys, reducers) => {
+                keys.iter().chain(reducers.iter().flat_map(Reducer::properties)).collect()
+            }
+            Stage::Arrange { keys, .. } => keys.iter().map(|(name, _)| name).collect(),
+        }
+    }
+}
+
 /// The value with this name; null if there is none.
 fn value_of<'a>(row: &'a Row, name: &[u8]) -> &'a Scalar {
     row.iter().find(|(own, _)| **own == *name).map_or(&Scalar::Null, |(_, value)| value)
@@ -50,10 +66,13 @@ fn property(word: &[u8]) -> Bytes {
 /// The options of FT.AGGREGATE that are read so far.
 #[derive(Default)]
 pub(crate) struct Plan<'a> {
-    loads: Vec<(&'a [u8], &'a [u8])>,
-    loads_everything: bool,
+    pub(crate) loads: Vec<(&'a [u8], &'a [u8])>,
+    pub(crate) loads_everything: bool,
     adds_scores: bool,
-    stages: Vec<Stage>,
+    /// The names of values that FT.HYBRID adds to the rows.
+    pub(crate) given: Vec<&'a [u8]>,
+    pub(crate) stages: Vec<Stage>,
+    pub(crate) paging: Option<Paging>,
 }
 
 impl<'a> Plan<'a> {
@@ -65,6 +84,7 @@ impl<'a> Plan<'a> {
             }
             "LOAD" if words.take("*") => self.loads_everything = true,
             "LOAD" => self.loads.extend(Names::list(words.counted(option)?)?),
+            "WITHCURSOR" => self.paging = Some(Paging::parse(words)?),
             "ADDSCORES" => self.adds_scores = true,
             "FILTER" => self.stages.push(Stage::Filter(Expression::parse(words.next(option)?, budget)?)),
             "APPLY" => {
@@ -84,17 +104,23 @@ impl<'a> Plan<'a> {
             "SORTBY" | "LIMIT" => self.arrange(option, words)?,
             _ => return Ok(false),
         }
+        check_loads(self.loads.len())?;
         check_count(self.stages.len()).map(|()| true)
+    }
+
+    /// The place of the step for SORTBY and LIMIT after the last GROUPBY. It is added if there is none.
+    pub(crate) fn arrangement(&mut self) -> usize {
+        let last =
+            self.stages.iter().rposition(|stage| matches!(stage, Stage::Group(..) | Stage::Arrange { .. }));
+        last.filter(|at| matches!(self.stages[*at], Stage::Arrange { .. })).unwrap_or_else(|| {
+            self.stages.push(Stage::Arrange { keys: Vec::new(), offset: 0, count: None });
+            self.stages.len() - 1
+        })
     }
 
     /// As in Redis, all SORTBY and LIMIT between two GROUPBY are one step, at the place of the first.
     fn arrange(&mut self, option: &str, words: &mut Words<'a>) -> Result<()> {
-        let last =
-            self.stages.iter().rposition(|stage| matches!(stage, Stage::Group(..) | Stage::Arrange { .. }));
-        let at = last.filter(|at| matches!(self.stages[*at], Stage::Arrange { .. })).unwrap_or_else(|| {
-            self.stages.push(Stage::Arrange { keys: Vec::new(), offset: 0, count: None });
-            self.stages.len() - 1
-        });
+        let at = self.arrangement();
         let Stage::Arrange { keys, offset, count } = &mut self.stages[at] else {
             unreachable!("it was just found")
         };
@@ -124,22 +150,14 @@ impl<'a> Plan<'a> {
         };
         loads.named.extend(self.adds_scores.then(|| (b"__score"[..].into(), Origin::Score)));
         let mut known = BTreeSet::from_iter(loads.named.iter().map(|(name, _)| name.clone()));
+        known.extend(self.given.iter().copied().map(Bytes::from));
         for (identifier, name) in self.loads.into_iter().filter(|(_, name)| known.insert(Bytes::from(*name)))
         {
             loads.named.extend(names.origin(identifier, true)?.map(|origin| (name.into(), origin)));
         }
         let mut is_grouped = false;
         for stage in &self.stages {
-            let used: Vec<&Bytes> = match stage {
-                Stage::Apply(expression, _) | Stage::Filter(expression) => {
-                    expression.properties.iter().collect()
-                }
-                Stage::Group(keys, reducers) => {
-                    keys.iter().chain(reducers.iter().flat_map(Reducer::properties)).collect()
-                }
-                Stage::Arrange { keys, .. } => keys.iter().map(|(name, _)| name).collect(),
-            };
-            for name in used.into_iter().filter(|name| known.insert((*name).clone())) {
+            for name in stage.inputs().into_iter().filter(|name| known.insert((*name).clone())) {
                 match names.implied(name)?.filter(|_| !is_grouped) {
                     Some(origin) => loads.named.push((name.clone(), origin)),
                     None if self.loads_everything && !is_grouped => {}

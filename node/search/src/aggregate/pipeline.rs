@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::reduce::{Accumulator, Reducer};
 use super::{Stage, value_of};
 use crate::Result;
-use crate::request::Request;
+use crate::request::check_bytes;
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
 
@@ -159,17 +159,17 @@ impl Pipeline {
     /// what they have collected. Returns whether that is done.
     pub(crate) fn work(
         &mut self,
-        request: &Request,
+        maxmemory: usize,
         stages: &[Stage],
         has_all: bool,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<bool> {
         loop {
             if let Some(row) = self.waiting.pop_front() {
-                self.push(request, stages, 0, row)?;
+                self.push(maxmemory, stages, 0, row)?;
             } else if !has_all || self.ended == stages.len() {
                 return Ok(has_all);
-            } else if !self.pass_on(request, stages)? {
+            } else if !self.pass_on(maxmemory, stages)? {
                 self.ended += 1;
                 continue;
             }
@@ -180,7 +180,7 @@ impl Pipeline {
     }
 
     /// Gives a row to the step at `first`.
-    fn push(&mut self, request: &Request, stages: &[Stage], first: usize, mut row: Row) -> Result<()> {
+    fn push(&mut self, maxmemory: usize, stages: &[Stage], first: usize, mut row: Row) -> Result<()> {
         self.budget.next_row();
         let (budget, bytes) = (&self.budget, row_bytes(&row));
         self.loaded_bytes += if first == 0 { bytes } else { 0 };
@@ -207,13 +207,13 @@ impl Pipeline {
                     held.rows.push(row);
                 }
             }
-            return request.check_bytes(held.bytes, held.bytes);
+            return check_bytes(maxmemory, held.bytes, held.bytes);
         }
         Ok(())
     }
 
     /// The first step that has not ended passes on one row of what it has collected. Returns false if it has none.
-    fn pass_on(&mut self, request: &Request, stages: &[Stage]) -> Result<bool> {
+    fn pass_on(&mut self, maxmemory: usize, stages: &[Stage]) -> Result<bool> {
         let held = &mut self.held[self.ended];
         let row = match &stages[self.ended] {
             Stage::Group(keys, reducers) => {
@@ -237,7 +237,7 @@ impl Pipeline {
             }
             Stage::Apply(..) | Stage::Filter(_) => None,
         };
-        row.map_or(Ok(false), |row| self.push(request, stages, self.ended + 1, row).map(|()| true))
+        row.map_or(Ok(false), |row| self.push(maxmemory, stages, self.ended + 1, row).map(|()| true))
     }
 
     /// When the work is done: the number of rows before LIMIT, and those of the reply.

@@ -193,6 +193,7 @@ impl Indexes {
     fn remove(&mut self, name: &[u8]) {
         if let Some((id, index)) = self.indexes.remove(name).and_then(|id| self.members.all.remove_entry(&id))
         {
+            index.definition().mark_dropped();
             self.news.push((id, index.definition().clone(), false));
             self.dropped.push_back(*index);
         }

@@ -4,6 +4,7 @@ mod field;
 mod filter;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(crate) use field::{Element, Field, GraphOptions, Kind, Metric, Source, VectorOptions};
 
@@ -31,6 +32,7 @@ pub struct Definition {
     pub(crate) stop_words: BTreeSet<Bytes>,
     pub(crate) has_own_stop_words: bool,
     pub(crate) fields: Vec<Field>,
+    is_dropped: AtomicBool,
 }
 
 impl Definition {
@@ -77,6 +79,7 @@ impl Definition {
             stop_words: text::words(text::STOP_WORDS.as_bytes()).collect(),
             has_own_stop_words: false,
             fields: Vec::new(),
+            is_dropped: AtomicBool::new(false),
         };
         let mut filter = None;
         while !words.take("SCHEMA") {
@@ -145,6 +148,15 @@ impl Definition {
             true => Ok(longer),
             false => Err(error!("ERR a new field must not have the name of an option")),
         }
+    }
+
+    /// Whether its index has been dropped or replaced. Cursors ask that on any core.
+    pub fn is_dropped(&self) -> bool {
+        self.is_dropped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_dropped(&self) {
+        self.is_dropped.store(true, Ordering::Relaxed);
     }
 
     /// The name of the index.

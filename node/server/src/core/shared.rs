@@ -13,6 +13,7 @@ use crate::group::SharedGroup;
 use crate::propagation::journal::Journals;
 use crate::pubsub::directory::Directory;
 use crate::replication::process::ProcessReplication;
+use crate::search::cursors::Cursors;
 use crate::shutdown::Shutdown;
 use crate::storage::aof::progress::AofProgress;
 use crate::storage::rdb::commit::Commits;
@@ -34,6 +35,8 @@ pub struct Shared {
     pub indexes: SharedIndexes,
     /// What the cores have published of their memory.
     pub memory: SharedMemory,
+    /// The cursors of aggregations.
+    pub cursors: Cursors,
     /// The save that all cores take part in.
     pub commits: Commits,
     /// What the cores tell one another while they load their files.
@@ -58,6 +61,7 @@ impl Shared {
             has_definitions: AtomicBool::new(false),
             indexes: SharedIndexes::default(),
             memory: SharedMemory::new(cores),
+            cursors: Cursors::default(),
             commits: Commits::default(),
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores)),

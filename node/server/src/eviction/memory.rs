@@ -121,5 +121,6 @@ impl Core {
             + self.postponed.frame_bytes()
             + self.clients.pushed_bytes()
             + self.eviction.search_bytes()
+            + self.shared.cursors.bytes_per_core()
     }
 }

@@ -140,10 +140,11 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         | ServerCommand::FcallRo => scripts::handlers::eval(core, call),
         ServerCommand::Exec => multi::handlers::exec(core, call),
         ServerCommand::Failover => replication::handlers::failover(core, call),
-        ServerCommand::FtAggregate
-        | ServerCommand::FtInfo
-        | ServerCommand::FtSearch
-        | ServerCommand::FtTagvals => search::query::search(core, call),
+        ServerCommand::FtAggregate => search::cursors::aggregate(core, call),
+        ServerCommand::FtCursor => search::cursors::cursor(core, call),
+        ServerCommand::FtHybrid => search::query::hybrid(core, call),
+        ServerCommand::FtInfo => search::cursors::describe(core, call),
+        ServerCommand::FtSearch | ServerCommand::FtTagvals => search::query::search(core, call),
         ServerCommand::FtDefine => indexes::define(core, call),
         ServerCommand::FtDropindex => search::deletion::drop_index(core, call),
         ServerCommand::FtList => indexes::list(core, call),

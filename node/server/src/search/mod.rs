@@ -7,11 +7,13 @@
 //! - `rounds`: reaches the cores and the other processes. `served`: the other end of the latter.
 //! - `part`: the work of one core. `inquiry`: what the parts of a process share.
 //! - `slots`: makes each key count once. `slices`: time and memory.
+//! - `cursors`: keeps the rows of aggregations for FT.CURSOR.
 //! - `access`: which users may see and change an index.
 //! - `upkeep`: keeps the indexes of a core up to date.
 
 pub mod access;
 mod attempt;
+pub mod cursors;
 pub mod deletion;
 mod inquiry;
 mod part;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::acl::User;
-use ::search::{Command, Fault, Opening, Results, Task, shown};
+use ::search::{Command, Fault, Fusion, Opening, Results, Task, shown};
 use base::NodeId;
 use base::probe::{self, Mark};
 use commands::table::{self, CommandRef};
@@ -68,17 +68,29 @@ struct Retry {
     targets: Vec<NodeId>,
 }
 
-/// FT.SEARCH, FT.AGGREGATE, FT.TAGVALS, FT.INFO
+/// FT.SEARCH, FT.TAGVALS
 pub fn search(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    gather_call(core, call, Box::new(|_, results, reply, goes_on| Ok(results[0].write(reply, goes_on))))
+}
+
+/// FT.HYBRID
+pub fn hybrid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (maxmemory, start) = (core.env.config().limits.maxmemory as usize, TscInstant::now());
+    let (mut fusion, searches) = Fusion::parse(call.args, maxmemory).map_err(|error| Error::text(error.0))?;
+    let finish: Finish = Box::new(move |_, results, reply, goes_on| {
+        fusion
+            .write(results, start.elapsed_ns() as f64 / 1e6, reply, goes_on)
+            .map_err(|error| Error::text(error.0))
+    });
+    gather(core, call, searches, finish)
+}
+
+/// [`gather`] for the command of `call` itself.
+pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: Finish) -> CommandResult {
     // The command may have been renamed.
     let command =
         [call.command.name.as_bytes()].iter().chain(&call.args[1..]).map(|word| word.to_vec()).collect();
-    gather(
-        core,
-        call,
-        vec![command],
-        Box::new(|_, results, reply, goes_on| Ok(results[0].write(reply, goes_on))),
-    )
+    gather(core, call, vec![command], finish)
 }
 
 /// Runs `commands` on the whole cluster, one after another, with the permissions of `call`. Blocks its client if that takes
@@ -160,7 +172,8 @@ impl Query {
             core.telemetry.reply_error(&mut self.reply, error);
         }
         if let Some(client) = core.clients.of(self.context.session).filter(|_| !self.reply.is_empty()) {
-            let words = Vec::from_iter(self.commands[0].iter().map(Vec::as_slice));
+            let arguments = self.commands.first().into_iter().flatten().skip(1).map(Vec::as_slice);
+            let words = Vec::from_iter([self.command.name.as_bytes()].into_iter().chain(arguments));
             let (args, failed, noted) = (&Args::new(&words), outcome.is_err(), core.telemetry.log_mark());
             let run = CommandRun { command: self.command, args, start: self.start, failed, is_nested: false };
             core.telemetry.count_late_end(&core.env, run, self.reply.len());
