@@ -3,7 +3,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.stream.Collectors;
 import redis.clients.jedis.*;
-import redis.clients.jedis.csc.CacheConfig;
+import redis.clients.jedis.csc.*;
 import redis.clients.jedis.exceptions.JedisNoScriptException;
 import redis.clients.jedis.params.XReadGroupParams;
 import redis.clients.jedis.util.JedisClusterCRC16;
@@ -14,11 +14,11 @@ class JedisUser {
         return DefaultJedisClientConfig.builder().ssl(true).user(Main.USER).password(Main.PASSWORD);
     }
 
-    static UnifiedJedis connect(DefaultJedisClientConfig.Builder login, String plainAddress, CacheConfig cache) {
-        if (!Main.CLUSTER) return RedisClient.builder().hostAndPort(HostAndPort.from(plainAddress)).clientConfig(login.build()).cacheConfig(cache).build();
+    static UnifiedJedis connect(DefaultJedisClientConfig.Builder login, String plainAddress, Cache cache) {
+        if (!Main.CLUSTER) return RedisClient.builder().hostAndPort(HostAndPort.from(plainAddress)).clientConfig(login.build()).cache(cache).build();
         var builder = RedisClusterClient.builder().nodes(Main.SEEDS.stream().map(HostAndPort::from).collect(Collectors.toSet()));
         if (Main.TUNED) builder.maxAttempts(20).maxTotalRetriesDuration(Duration.ofSeconds(20)).topologyRefreshPeriod(Duration.ofSeconds(5));
-        return builder.clientConfig(login.build()).cacheConfig(cache).build();
+        return builder.clientConfig(login.build()).cache(cache).build();
     }
 
     static void start() {
@@ -57,7 +57,12 @@ class JedisUser {
             for (var entry : streams.get(0).getValue()) redis.xack(key, "group", entry.getID());
         });
         messages(redis);
-        var cached = connect(login().resp3(), Main.SEEDS.get(0), CacheConfig.builder().build());
+        var cached = connect(login().resp3(), Main.SEEDS.get(0), new DefaultCache(1000) {
+            /** Otherwise Jedis refuses Valkey for its name. */
+            public boolean compatibilityMode() {
+                return true;
+            }
+        });
         new Feature("jedis:cache").follow(redis::set, key -> {
             cached.get(key);
             String value = cached.get(key);

@@ -16,7 +16,7 @@ import org.apache.commons.pool2.impl.GenericObjectPoolConfig;
 
 /** Lettuce. Its transactions and its cache need a plain connection. */
 class LettuceUser {
-    static final Duration TIMEOUT = Main.TUNED ? Duration.ofSeconds(2) : RedisURI.DEFAULT_TIMEOUT_DURATION;
+    static final Duration TIMEOUT = Main.TUNED ? Duration.ofSeconds(10) : RedisURI.DEFAULT_TIMEOUT_DURATION;
 
     static RedisURI uri(String address) {
         var uri = RedisURI.create("rediss://" + Main.USER + ":" + Main.PASSWORD + "@" + address);
@@ -26,7 +26,7 @@ class LettuceUser {
 
     static ClusterClientOptions tunedOptions() {
         var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(5)).build();
-        var socket = SocketOptions.builder().connectTimeout(Duration.ofSeconds(1)).build();
+        var socket = SocketOptions.builder().connectTimeout(Duration.ofSeconds(3)).build();
         return ClusterClientOptions.builder().topologyRefreshOptions(refresh).socketOptions(socket).build();
     }
 

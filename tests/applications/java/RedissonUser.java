@@ -1,21 +1,22 @@
 import java.util.HashMap;
-import java.util.concurrent.TimeUnit;
 import java.util.List;
+import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.*;
 import org.redisson.api.options.LocalCachedMapOptions;
 import org.redisson.api.stream.*;
 import org.redisson.client.codec.StringCodec;
-import org.redisson.config.Config;
+import org.redisson.config.*;
 
 /** Redisson. In a cluster, it reads from replicas by default. */
 class RedissonUser {
-    static Config config(boolean tuned) {
+    static Config config(boolean isQuick) {
         var config = new Config().setUsername(Main.USER).setPassword(Main.PASSWORD).setCodec(StringCodec.INSTANCE);
         if (Main.CLUSTER) {
             var cluster = config.useClusterServers();
             Main.SEEDS.forEach(seed -> cluster.addNodeAddress("rediss://" + seed));
-            if (tuned) cluster.setScanInterval(1000).setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2);
+            if (isQuick) cluster.setScanInterval(1000).setMasterConnectionMinimumIdleSize(2).setSlaveConnectionMinimumIdleSize(2);
+            if (Main.TUNED) cluster.setShardedSubscriptionMode(ShardedSubscriptionMode.OFF);
         } else {
             config.useSingleServer().setAddress("rediss://" + Main.SEEDS.get(0));
         }
