@@ -2,8 +2,9 @@
 """Measures JSON and search beside the modules of Redis Stack, in one run, on the documents of corpus.py. It needs numpy.
 
 A time is the CPU time for one command, in microseconds: of the busiest thread, and with several cores also of all threads.
-Several clients send one query each at a time. Meanwhile another replaces 100 documents a second. The time for that is
+Several clients send one query each at a time. Meanwhile another replaces up to 50 documents a second. The time for that is
 measured alone and subtracted. Each server searches a graph with the least EF_RUNTIME or EPSILON that gives it the recall.
+A time is nan if the writes took more than the queries, as on a busy machine.
 With two numbers of documents, a last table shows by what factor each figure grows.
 """
 
@@ -23,7 +24,7 @@ import servers
 from servers import Client
 
 encode = Client.encode
-QUERIES, WRITES_A_SECOND, TAGS = 200, 100, 10
+QUERIES, WRITES_A_SECOND, TAGS = 200, 50, 10
 EF_RUNTIMES = sorted({round(10 * 1.1**step) for step in range(50)})
 EPSILONS = [0.001 * 1.25**step for step in range(32)]
 
@@ -105,9 +106,11 @@ class Server:
 
     def query_seconds(self, queries, seconds):
         if not self.write_seconds:
-            threads, _, writes = self.changing(lambda: time.sleep(max(seconds, 0.5)))
+            threads, _, writes = self.changing(lambda: time.sleep(max(seconds, 1)))
             self.write_seconds = {thread: own / writes for thread, own in threads.items()}
         threads, count, writes = self.changing(lambda: self.ask(queries, seconds))
+        if writes * sum(self.write_seconds.values()) > sum(threads.values()) / 2:
+            return [numpy.nan]
         return [(own - writes * self.write_seconds.get(thread, 0)) / count for thread, own in threads.items()]
 
 
