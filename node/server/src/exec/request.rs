@@ -126,6 +126,7 @@ impl Core {
         while client.may_run() {
             batch.read(&data[ran..], &request_limits(&self.env, client), self);
             ran += self.run_batch(client, &batch);
+            self.index_writes(client);
             if batch.requests.len() < READ_AHEAD || ran == data.len() {
                 break;
             }
@@ -184,6 +185,7 @@ impl Core {
                         ingress::send_large_request(self);
                     }
                     client.ready_mut().split_long_output();
+                    self.index_writes(client);
                     ran += 1;
                     if ran % READ_AHEAD == 0 {
                         self.clients.yield_if_long(client, &self.scheduler);

@@ -9,7 +9,7 @@
 //! - `slots`: makes each key count once. `slices`: time and memory.
 //! - `cursors`: keeps the rows of aggregations for FT.CURSOR.
 //! - `access`: which users may see and change an index.
-//! - `upkeep`: keeps the indexes of a core up to date.
+//! - `upkeep`: keeps the indexes of a core up to date. `writers`: does that within a pipeline.
 
 pub mod access;
 mod attempt;
@@ -23,6 +23,7 @@ mod served;
 mod slices;
 mod slots;
 mod upkeep;
+mod writers;
 
 use std::collections::{BTreeSet, VecDeque};
 
