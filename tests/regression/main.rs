@@ -2,6 +2,7 @@
 
 mod budgets;
 mod deletion;
+mod indexes;
 mod ingress;
 mod json_paths;
 mod long_replies;
