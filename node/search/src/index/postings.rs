@@ -71,6 +71,11 @@ fn postings(block: &[u8]) -> impl Iterator<Item = Posting<'_>> {
     std::iter::from_fn(move || cursor.next(block))
 }
 
+#[inline]
+fn prefetch(block: &[u8]) {
+    block.chunks(64).take(4).for_each(|line| base::prefetch::read(line.as_ptr()));
+}
+
 /// Sets or removes the posting of a document, which is after `cursor`. Returns whether there was one, and the last
 /// document of the block if that may have changed.
 fn edit(
@@ -206,11 +211,23 @@ impl Term {
         Some(self.head().1).filter(|stem| !stem.is_empty())
     }
 
-    pub(super) fn prefetch(&self) {
+    #[inline]
+    pub(crate) fn prefetch(&self) {
         match self.list.as_deref() {
             Some(list) => base::prefetch::read(list),
             None => base::prefetch::read(self.bytes.as_ptr()),
         }
+    }
+
+    /// Prefetches the block that has a document, or would get it.
+    pub(super) fn prefetch_block(&self, doc: DocId) {
+        let blocks = self.list.as_ref().map_or(&[][..], |list| &list.blocks);
+        let block = match blocks.last() {
+            None => &self.bytes,
+            Some(last) if last.last <= doc => &last.bytes,
+            Some(_) => &blocks[blocks.partition_point(|block| block.last < doc)].bytes,
+        };
+        prefetch(block);
     }
 
     pub(super) fn is_unused(&self) -> bool {
@@ -253,7 +270,7 @@ impl Term {
         };
         *cursor = Cursor { block: cursor.block + skipped, ..Cursor::default() };
         if let Some(next) = list.blocks.get(cursor.block + 1) {
-            next.bytes.iter().step_by(64).take(3).for_each(|byte| base::prefetch::read(byte));
+            prefetch(&next.bytes);
         }
         Some(&list.blocks.get(cursor.block)?.bytes)
     }
@@ -285,9 +302,7 @@ impl Term {
         match self.list.as_deref() {
             Some(List { bitmap: Some((docs, _)), .. }) => union.add_all(docs),
             list => {
-                list.iter()
-                    .flat_map(|list| &list.blocks)
-                    .for_each(|block| base::prefetch::read(block.bytes.as_ptr()));
+                list.iter().flat_map(|list| &list.blocks).for_each(|block| prefetch(&block.bytes));
                 self.docs().for_each(|doc| union.add(doc));
                 200 + 6 * list.map_or(0, |list| list.count)
             }

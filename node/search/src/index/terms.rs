@@ -59,7 +59,7 @@ impl Terms {
         sorted.sort_unstable();
         let runs = || sorted.chunk_by(|one, other| one.0 == other.0);
         let mut ids = Vec::from_iter(runs().map(|run| self.intern(run[0].0.1)));
-        self.prefetch(&ids);
+        self.prefetch(&ids, doc);
         let (buffer, mut peak) = (&mut Vec::new(), 0);
         for (run, id) in runs().zip(&ids) {
             let places = run.iter().filter(|_| self.has_places).map(|(_, place)| *place);
@@ -69,7 +69,7 @@ impl Terms {
         }
         ids.sort_unstable();
         let lost = Vec::from_iter(self.of(doc).filter(|id| ids.binary_search(id).is_err()));
-        self.prefetch(&lost);
+        self.prefetch(&lost, doc);
         lost.into_iter().for_each(|id| self.remove(id, doc));
         match Ascending::write(buffer, ids.into_iter().map(u64::from)).0 {
             [] => self.of_docs.remove(doc),
@@ -79,9 +79,11 @@ impl Terms {
     }
 
     /// The terms of a document are all over the memory. This way the CPU waits for many of them at once.
-    fn prefetch(&self, ids: &[TermId]) {
-        ids.iter().filter_map(|id| self.get(*id)).for_each(|term| base::prefetch::read(term));
-        ids.iter().filter_map(|id| self.get(*id)).for_each(Term::prefetch);
+    fn prefetch(&self, ids: &[TermId], doc: DocId) {
+        let terms = SmallVec::<[_; 8]>::from_iter(ids.iter().filter_map(|id| self.get(*id)));
+        terms.iter().for_each(|term| base::prefetch::read(*term));
+        terms.iter().for_each(|term| term.prefetch());
+        terms.iter().for_each(|term| term.prefetch_block(doc));
     }
 
     fn intern(&mut self, text: &[u8]) -> TermId {

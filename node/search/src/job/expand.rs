@@ -29,6 +29,14 @@ impl Form {
 
 pub(super) type Forms = SmallVec<[Form; 2]>;
 
+/// For forms that are read in their order. Most have few postings, so waiting for the memory would take longest.
+#[inline]
+pub(super) fn prefetch(forms: &[Form], index: &Index) {
+    let term = |ahead: usize| forms.get(ahead).and_then(|form| form.term(index));
+    term(8).into_iter().for_each(|term| base::prefetch::read(term));
+    term(4).into_iter().for_each(Term::prefetch);
+}
+
 /// The forms of a word that is no pattern.
 fn look_up(word: &Word, field: usize, terms: &Terms) -> Forms {
     let form = |id, is_other| Form { field: field as u16, id, is_other };
@@ -90,6 +98,7 @@ impl Expansions {
             self.next.find_forms(word, index, pace)?;
             while let Some(form) = self.next.forms.get(self.next.forms_read) {
                 self.next.forms_read += 1;
+                prefetch(&self.next.forms[self.next.forms_read..], index);
                 pace.spend(form.term(index).map_or(10, |term| term.add_docs_to(&mut self.next.docs)))?;
             }
             let (docs, forms) = (self.next.docs.take(), std::mem::take(&mut self.next).forms);

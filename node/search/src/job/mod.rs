@@ -26,7 +26,6 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use roaring::RoaringBitmap;
 pub use score::Statistics;
-use smallvec::SmallVec;
 use store::Keyspace;
 
 use crate::Result;
@@ -335,13 +334,19 @@ impl Job {
         let is_by_score =
             matches!(&scope.request.output, Output::Page(page) if page.order.is_none() && page.is_descending);
         let least = self.worst().filter(|_| is_by_score).map_or(f64::NEG_INFINITY, |worst| worst.score);
-        let scored = ids.iter().map(|id| (*id, self.matcher.score(scope, statistics, *id)));
-        let good = SmallVec::<[_; STEP]>::from_iter(
-            scored.filter(|(_, score)| score.partial_cmp(&least) != Some(Ordering::Less)),
-        );
-        good.iter().for_each(|(id, _)| base::prefetch::read(scope.index.doc(*id).key().as_ptr()));
-        for (id, score) in good {
-            if !self.is_too_far(scope, id) {
+        let mut good = Vec::new();
+        for id in ids {
+            let score = self.matcher.score(scope, statistics, *id);
+            if score.partial_cmp(&least) != Some(Ordering::Less) {
+                let key = scope.index.doc(*id).key();
+                base::prefetch::read(key.as_ptr());
+                good.reserve(ids.len() - good.len());
+                good.push((*id, score, key));
+            }
+        }
+        for (id, score, key) in good {
+            let is_better = |worst: &Hit| worst.score > score || worst.score == score && *worst.key < *key;
+            if !(is_by_score && self.worst().is_some_and(is_better) || self.is_too_far(scope, id)) {
                 self.offer(scope, id, scope.rank(id, score), score)?;
             }
         }

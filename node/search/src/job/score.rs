@@ -7,7 +7,7 @@ use roaring::RoaringBitmap;
 use smallvec::SmallVec;
 
 use super::Scope;
-use super::expand::{Expansions, Form};
+use super::expand::{Expansions, Form, prefetch};
 use super::pace::{Pace, Step};
 use crate::index::{Cursor, DocId};
 use crate::request::Scorer;
@@ -247,6 +247,7 @@ impl Batch {
                 }
                 while let Some(skipped) = ahead[self.next.1..].iter().position(|next| *next <= last) {
                     self.next.1 += skipped;
+                    prefetch(&forms[self.next.1..], formula.scope.index);
                     ahead[self.next.1] = self.count(formula, forms[self.next.1], *depth + 1, pace)?;
                     self.next = (self.next.0, self.next.1 + 1, 0);
                     pace.spend(100 + skipped)?;
