@@ -41,7 +41,7 @@ pub(super) fn uses_replicas(cluster: &Cluster, accepts_lag: bool) -> bool {
     };
     cluster.is_process_of_replicas()
         && masters().all(is_here)
-        && (accepts_lag || masters().any(|node| !node.is_ringmaster))
+        && (accepts_lag || masters().any(|node| node.takes_calls() == Some(false)))
 }
 
 pub(super) struct Attempt {
@@ -65,7 +65,7 @@ impl Attempt {
 
     /// When it has ended, it has its results.
     pub(super) fn advance(&mut self, core: &mut Core, slice: Slice) -> Result<Status, Fault> {
-        let goes_on = &mut slice.timer();
+        let (goes_on, mut has_begun_round) = (&mut slice.timer(), false);
         loop {
             let mut next = match self.rounds.poll(core)? {
                 Some(report) => self.take(core, report)?,
@@ -83,13 +83,14 @@ impl Attempt {
                         self.results = Some(results);
                         return Ok(Status::Ended);
                     }
-                    Collected::NeedsRound if goes_on() => next = Some(Order::default()),
+                    Collected::NeedsRound if !has_begun_round || goes_on() => next = Some(Order::default()),
                     Collected::NeedsRound | Collected::Paused => {}
                 }
             }
             Exempt::check(core)?;
             let Some(order) = next else { return Ok(Status::Paused) };
             self.rounds.begin(core, order, slice);
+            has_begun_round = true;
         }
     }
 

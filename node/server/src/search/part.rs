@@ -38,6 +38,8 @@ pub(super) struct Part {
     confirms: bool,
     has_pin: bool,
     has_found_all: bool,
+    /// See [`INFO_STEPS`].
+    info_steps: usize,
     holding: Option<Holding>,
     /// What its next report has so far.
     report: Report,
@@ -151,6 +153,7 @@ impl Part {
             confirms,
             has_pin,
             has_found_all,
+            info_steps: 0,
             holding,
             report,
             work,
@@ -271,15 +274,15 @@ impl Part {
         if !core.data.indexes().get(definition.name()).is_some_and(is_same) {
             return Err(other_definition(core));
         }
-        let (now_ms, mut steps) = (core.env.now_ms(), 1..INFO_STEPS);
-        if let Task::Describe = self.inquiry.task {
-            complete(core, definition.name(), now_ms, || steps.next().is_some());
-        } else {
-            match complete(core, definition.name(), now_ms, slice.timer()) {
-                Progress::Complete => {}
-                Progress::Paused => return Ok(Status::Paused),
-                Progress::OutOfMemory => return Err(lasting(INDEX_DOES_NOT_FIT)),
-            }
+        let (is_info, mut goes_on) = (matches!(self.inquiry.task, Task::Describe), slice.timer());
+        let step = || {
+            self.info_steps += usize::from(is_info);
+            self.info_steps < INFO_STEPS && goes_on()
+        };
+        match complete(core, definition.name(), core.env.now_ms(), step) {
+            Progress::Paused if self.info_steps < INFO_STEPS => return Ok(Status::Paused),
+            Progress::OutOfMemory if !is_info => return Err(lasting(INDEX_DOES_NOT_FIT)),
+            _ => {}
         }
         if self.confirms && may_wait && !self.has_pin {
             self.has_pin = core.searches.pins.pin(core.env.bus_now())?;
