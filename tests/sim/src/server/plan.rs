@@ -246,6 +246,20 @@ impl Plan {
     /// The plan of a seed.
     pub fn draw(seed: u64) -> Plan {
         let dice = &mut Dice::new(seed);
+        let mut plan = Plan::of_family(seed, dice);
+        let is_event = |step: &Step| step.action.client_length().is_none() && step.action != Action::Settle;
+        let events = Vec::from_iter((0..plan.steps.len()).filter(|at| is_event(&plan.steps[*at])));
+        // It is drawn last, so that it does not change the other steps of a seed.
+        if !plan.setup.is_group() && !events.is_empty() && dice.chance(25) {
+            let (place, scale) = (dice.pick(&events), if plan.setup.is_standalone() { 1 } else { 10 });
+            let (early, length) = (dice.micros(1000, 50_000) * scale, dice.micros(20_000, 300_000) * scale);
+            let (at, machine) = (plan.steps[place].at.saturating_sub(early), plan.steps[place].machine);
+            plan.steps.insert(place, Step::new(Action::Search, at, early + length, machine, dice));
+        }
+        plan
+    }
+
+    fn of_family(seed: u64, dice: &mut Dice) -> Plan {
         if seed >= FIRST_GROUP_SEEDS.0 {
             return super::group::plan::draw(dice, seed < FIRST_GROUP_SEEDS.1);
         }
@@ -316,13 +330,6 @@ impl Plan {
         // One client is there all the time.
         let length = steps.iter().map(|step| step.at + step.length).max().unwrap_or_default();
         steps.push(Step::new(Action::Client, Duration::ZERO, length, favorite, dice));
-        // It comes last, so that it does not change the other steps of a seed.
-        if setup.is_standalone() && dice.chance(30) {
-            let other = dice.pick(&steps);
-            let (at, length) =
-                (other.at.saturating_sub(dice.micros(1000, 50_000)), dice.micros(20_000, 300_000));
-            steps.push(Step::new(Action::Search, at, length, other.machine, dice));
-        }
         steps.sort_by_key(|step| step.at);
         Plan { setup, steps }
     }

@@ -147,7 +147,7 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Tracker => _ = observers::tracker(world, step, dice).await,
         Action::Cache => _ = observers::cache(world, step, dice).await,
         Action::Census => _ = observers::census(world, step, dice).await,
-        Action::Search => _ = searcher::search(world, step, dice).await,
+        Action::Search => searcher::search(world, step, dice).await,
         Action::Consumer => _ = observers::consumer(world, step, dice).await,
         Action::ReadFollower => _ = followers::reader(world, step, dice).await,
         Action::Subscribers => _ = observers::subscribers(world, step, dice).await,

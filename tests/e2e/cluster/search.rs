@@ -1,0 +1,125 @@
+//! Searches on several processes: their results, split slots, permissions and lost nodes.
+
+use kit::{Client, Process, ringmaster, wait_until};
+
+use crate::one_server::{Server, expect, next, send};
+
+const CREATE: &str =
+    "FT.CREATE i SCHEMA t TEXT g TAG n NUMERIC v VECTOR FLAT 6 TYPE INT8 DIM 4 DISTANCE_METRIC L2";
+const COUNT: &str = "FT.SEARCH i * LIMIT 0 0";
+
+/// A process of two cores with all slots, and one without any that has joined it. `b` is a key of the first core.
+fn start() -> (Server, Process) {
+    let (old, new) = (Server::start(2, &[]), ringmaster(2, &[]));
+    for port in [new.port, new.port + 1] {
+        expect(&mut old.core(0), &format!("CLUSTER MEET 127.0.0.1 {port}"), "+OK");
+    }
+    for mut node in nodes(&old, &new) {
+        wait_until("it knows all nodes", || {
+            node.line("CLUSTER NODES").text().matches("master").count() == 4
+                && node.line("CLUSTER INFO").text().contains("state:ok")
+        });
+    }
+    expect(&mut old.client(), CREATE, "+OK");
+    await_count(&old, &new, 0);
+    (old, new)
+}
+
+fn nodes(old: &Server, new: &Process) -> [Client; 4] {
+    [old.core(0), old.core(1), Client::connect(new.port), Client::connect(new.port + 1)]
+}
+
+fn ask(client: &mut Client, line: &str) -> String {
+    send(client, line);
+    next(client)
+}
+
+fn await_count(old: &Server, new: &Process, count: usize) {
+    for mut node in nodes(old, new) {
+        wait_until("it finds all documents", || ask(&mut node, COUNT) == format!("*[:{count}]"));
+    }
+}
+
+/// Gives the new process half of the slots of each core. No search misses a document meanwhile, or counts one twice.
+fn spread(old: &Server, new: &Process, count: usize) {
+    for (core, (id, slots)) in new.node_ids(2).iter().zip(["0 4000", "9000 13000"]).enumerate() {
+        let source = &mut old.core(core as u16);
+        wait_until("the slots have moved", || {
+            // A migration fails if the target is too slow.
+            if ["", "failed"].contains(&&*source.last_migration_state()) {
+                source.line(&format!("CLUSTER MIGRATESLOTS SLOTSRANGE {slots} NODE {id}"));
+            }
+            let found = ask(source, COUNT);
+            assert!(found == format!("*[:{count}]") || found.starts_with("-TRYAGAIN"), "{found}");
+            source.last_migration_state() == "success"
+        });
+    }
+    await_count(old, new, count);
+}
+
+#[test]
+fn each_node_finds_what_one_process_finds() {
+    let (old, new) = start();
+    let client = &mut old.client();
+    let text = |n: usize| "dogs,".repeat(n % 5) + &"cat,".repeat(n % 7);
+    client.lines(
+        (0..1500).map(|n| format!("HSET d:{n} t x,{} g g{} n {n} v {n:04} pad {n:01000}", text(n), n % 900)),
+    );
+    let queries = [
+        "FT.SEARCH i dog|cat WITHSCORES LIMIT 3 20",
+        "FT.SEARCH i * SORTBY n DESC LIMIT 5 1400",
+        "FT.SEARCH i \"dog=>[KNN 7 @v $q]\" SORTBY n RETURN 1 n DIALECT 2 PARAMS 2 q 1555",
+        "FT.AGGREGATE i cat LOAD 1 pad GROUPBY 1 @t REDUCE SUM 1 @n AS sum SORTBY 1 @t MAX 99",
+        "FT.TAGVALS i g",
+    ];
+    let alone = queries.map(|query| ask(client, query));
+    assert!(alone.iter().all(|reply| reply.starts_with("*[") && reply.len() > 100), "{alone:?}");
+    spread(&old, &new, 1500);
+    for node in &mut nodes(&old, &new)[1..3] {
+        queries.iter().zip(&alone).for_each(|(query, alone)| assert!(ask(node, query) == *alone, "{query}"));
+        assert!(ask(node, "FT.INFO i").contains("+num_docs, :1500,"));
+    }
+    expect(client, &format!("MULTI;{COUNT};EXEC"), "*[-ERR a search in a transaction");
+
+    // The other process does not know this user at first.
+    let ann = &mut old.client();
+    expect(ann, &format!("ACL SETUSER ann on nopass ~d:1?? +@search;AUTH ann x;{COUNT}"), "*[:100]");
+    assert!(ask(ann, "FT.INFO i").contains("+num_docs, :100,"));
+    expect(&mut Client::connect(new.port), "ACL SETUSER ann on nopass", "+OK");
+    expect(ann, COUNT, "-NOPERM");
+
+    expect(client, "FT.DROPINDEX i DD", "+OK");
+    nodes(&old, &new).iter_mut().for_each(|node| expect(node, "DBSIZE", ":0"));
+    expect(client, COUNT, "-i: no such index");
+}
+
+#[test]
+fn each_key_of_a_split_slot_counts_once() {
+    let (old, new) = start();
+    let [source, other, target, _] = &mut nodes(&old, &new);
+    source.lines((0..20).map(|n| format!("HSET {{b}}{n} n {n}")));
+    let (from, to) = (source.line("CLUSTER MYID").text(), target.line("CLUSTER MYID").text());
+    expect(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"), "+OK");
+    expect(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
+    await_count(&old, &new, 20);
+    for n in 0..20 {
+        send(source, &format!("MIGRATE 127.0.0.1 {} {{b}}{n} 0 30000", new.port));
+        let searcher = if n % 2 == 0 { &mut *other } else { &mut *target };
+        expect(searcher, "FT.AGGREGATE i * GROUPBY 0 REDUCE SUM 1 @n AS sum", "*[:1, *[sum, 190]]");
+        assert_eq!(next(source), "+OK");
+    }
+    expect(target, &format!("ASKING;HSET {{b}}new n 1;{COUNT}"), "*[:21]");
+}
+
+#[test]
+fn a_search_fails_if_a_process_is_lost() {
+    let (old, mut new) = start();
+    let client = &mut old.client();
+    client.lines((0..50).map(|n| format!("HSET d:{n} n {n}")));
+    spread(&old, &new, 50);
+    new.freeze();
+    expect(client, &format!("{COUNT} TIMEOUT 20"), "-Timeout limit was reached");
+    new.kill();
+    let reply = ask(client, COUNT);
+    assert!(reply.starts_with("-TRYAGAIN") || reply.starts_with("-CLUSTERDOWN"), "{reply}");
+}
