@@ -69,7 +69,8 @@ fn subcommands(command: CommandRef) -> impl ExactSizeIterator<Item = CommandRef>
 
 fn write_info(reply: &mut Reply, command: CommandRef) {
     let row = &command;
-    let (first, last, step) = row.key_range();
+    // redis-py's cluster client sends FT.HYBRID only if it finds a key. Any node will do, so the index can stand for one.
+    let (first, last, step) = if row.name == "ft.hybrid" { (1, 1, 1) } else { row.key_range() };
     reply.array(10);
     reply.bulk(command.full_name().as_bytes());
     reply.integer(i64::from(row.arity));
