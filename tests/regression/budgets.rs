@@ -66,6 +66,8 @@ fn requests_that_multiply_their_input_are_refused() {
                 "FT.SEARCH i @w:{{x{}}} DIALECT 2",
                 each(200, |n| format!("|w'{}w{}*'", "*".repeat(n / 15), "*".repeat(n % 15)))
             ),
+            format!("FT.CREATE k FILTER 1{} SCHEMA t TAG", "+1".repeat(200_000)),
+            format!("FT.HYBRID i SEARCH * VSIM @v x APPLY 1{}", "+1".repeat(200_000)),
             apply("@t") + &each(300, |n| format!(" APPLY @a AS a{n}")),
             apply("@t") + &" APPLY format('%s%s',@a,@a) AS a".repeat(9),
             apply("split(@w)") + " GROUPBY 3 @a @a @a",

@@ -3,8 +3,8 @@
 use json::{Budget, Node, Path};
 use resp::Reply;
 use search::{
-    Collected, Collector, Error, Indexes, Merge, Order, Outcome, Question, Report, Step, Task, View, Wire,
-    Work,
+    Collected, Collector, Definition, Error, Fusion, Indexes, Merge, Order, Outcome, PackedRows, Question,
+    Report, Results, Step, Task, View, Wire, Work,
 };
 use store::Keyspace;
 use store::types::Json;
@@ -17,6 +17,8 @@ const MEMORY_MAX: usize = 96 << 20;
 const MAXMEMORY: usize = 8 << 20;
 
 const DOCUMENT: &[u8] = br#"{"t":"red dogs run","g":["a","b c"],"n":2,"p":"1,2","v":[1,2],"r":"(a|b){9}","d":[[[{"d":[1,true,null]}]]]}"#;
+
+const PARAMETERS: &[u8] = b"\nPARAMS\n2\np\nab";
 
 const SCHEMA: &str = "FT.CREATE i ON JSON SCHEMA $.t AS t TEXT $.g AS g TAG INDEXMISSING $.n AS n NUMERIC $.p AS p GEO \
                       $.v AS v VECTOR FLAT 6 TYPE INT8 DIM 2 DISTANCE_METRIC L2";
@@ -91,6 +93,7 @@ pub(super) const EXPRESSION: Target = Target {
         texts(&[
             "APPLY\nformat('%s,%s%s%s',@t,@t,@t,lower(@t))\nAS\nt\nSORTBY\n2\n@t\nDESC",
             "FILTER\n!(@n%2>1)||contains(substr(@t,1,-2),'d')\nAPPLY\ncase(@n,-sqrt(2^@n),null)",
+            "LOAD\n*\nWITHCURSOR\nCOUNT\n1\nMAXIDLE\n5\nDIALECT\n3\nAPPLY\ntimefmt(@n,@t)",
             "APPLY\nsplit(@t,' ')\nAS\nw\nGROUPBY\n2\n@w\n@w\nREDUCE\nTOLIST\n1\n@w\nREDUCE\nQUANTILE\n2\n@n\n0.5",
         ])
     },
@@ -127,6 +130,46 @@ const PARTED: [&str; 5] = [
     "FT.INFO\ni",
 ];
 
+pub(super) const HYBRID: Target = Target {
+    name: "hybrid",
+    about: "the clauses of FT.HYBRID, with one argument on each line",
+    words: &[
+        "\n",
+        "\nYIELD_SCORE_AS\ns",
+        "\nFILTER\n",
+        "\nLOAD\n*",
+        "@__score",
+        "__distance",
+        "inf",
+        "(",
+        ")",
+    ],
+    seeds: || {
+        texts(&[
+            "dog\nSCORER\nTFIDF\nVSIM\n@v\n$p\nKNN\n2\nK\n1\nFILTER\n3\n@n:[2]\nPOLICY\nADHOC\nCOMBINE\nRRF\n2\nWINDOW\n2",
+            "*\nVSIM\n@v\nab\nRANGE\n2\nRADIUS\n1e5\nCOMBINE\nLINEAR\n2\nBETA\n1\nLOAD\n1\n@t\nSORTBY\n1\n@__score",
+        ])
+    },
+    run: |input| outcome(input, fuse),
+    brief_runs: 1_000,
+};
+
+pub(super) const FILTER: Target = Target {
+    name: "index-filter",
+    about: "the FILTER of an index, with dates and places",
+    words: &[
+        "@t", "@n", "@x", "(", ")", "exists(", "&&", "'", "%", "%s", "%+", "%G%V%u", "%C%y", "%z", "e12", "-",
+    ],
+    seeds: || {
+        texts(&[
+            "!exists(@x)&&startswith(@__key,'a')||geodistance(@p,@n,4)>9",
+            "year(month(parsetime(timefmt(@n*8e9,'%c %j'),'%c %j')))>parsetime('12 99','%I %y')",
+        ])
+    },
+    run: |input| outcome(input, filter),
+    brief_runs: 300,
+};
+
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
@@ -154,12 +197,24 @@ fn follow(input: &[u8]) -> u64 {
     answer((found.len().checked_ilog2(), input.len().checked_ilog2()))
 }
 
-fn indexed_keys() -> (Keyspace, Indexes) {
+fn definition(filter: &[u8]) -> Vec<&[u8]> {
+    let mut words = Vec::from_iter(SCHEMA.split(' ').map(str::as_bytes));
+    words.splice(2..2, [b"FILTER", filter]);
+    words
+}
+
+fn filter(input: &[u8]) -> Result<u32, Error> {
+    Definition::parse_new(&definition(input))?;
+    indexed_keys(input);
+    Ok(0)
+}
+
+fn indexed_keys(filter: &[u8]) -> (Keyspace, Indexes) {
     let (mut keys, mut indexes) = <(Keyspace, Indexes)>::default();
     for key in [b"a", b"b"] {
         drop(keys.set(base::key_slot(key), key, Json::from(document()).into(), None));
     }
-    indexes.define(&Vec::from_iter(SCHEMA.split(' '))).expect("it is valid");
+    indexes.define(&definition(filter)).expect("it is valid");
     indexes.catch_up(&mut keys, 0);
     while indexes.scan(b"i", &keys, 0) {}
     (keys, indexes)
@@ -168,7 +223,7 @@ fn indexed_keys() -> (Keyspace, Indexes) {
 fn view() -> View<'static> {
     thread_local! {
         // It is never freed: the allocator of the keys may end first.
-        static DATA: &'static (Keyspace, Indexes) = Box::leak(Box::new(indexed_keys()));
+        static DATA: &'static (Keyspace, Indexes) = Box::leak(Box::new(indexed_keys(b"1")));
     }
     let (keys, indexes) = DATA.with(|data| *data);
     let index = indexes.get(b"i").expect("it is defined");
@@ -179,13 +234,12 @@ fn parse(lines: &[u8]) -> Result<Task, Error> {
     Task::parse(view().index.definition(), &Vec::from_iter(lines.split(|byte| *byte == b'\n')), MAXMEMORY)
 }
 
-/// Runs a part from `order` on, and merges it with the `other` report. Returns the magnitude of the reply.
-fn reply_to(task: &Task, mut order: Order, mut other: Report) -> Result<u32, Error> {
-    let (mut work, mut collector, mut reply) = (Work::default(), Collector::new(task), Reply::default());
+/// Runs a part from `order` on, and merges it with the `other` report.
+fn collect(task: &Task, mut order: Order, mut other: Report) -> Result<Results, Error> {
+    let (mut work, mut collector) = (Work::default(), Collector::new(task));
     loop {
-        if let Collected::All(mut results) = collector.work(task, view().index.definition(), &mut || true)? {
-            results.write(&mut reply, &mut || true);
-            return Ok(reply.len().ilog2());
+        if let Collected::All(results) = collector.work(task, view().index.definition(), &mut || true)? {
+            return Ok(results);
         }
         let Some(mut report) = work.run(task, &mut order, view(), &mut || true)? else { continue };
         if order.step == Step::Count {
@@ -197,14 +251,40 @@ fn reply_to(task: &Task, mut order: Order, mut other: Report) -> Result<u32, Err
     }
 }
 
+fn find(lines: &[u8]) -> Result<Results, Error> {
+    let task = parse(lines)?;
+    collect(&task, Order { step: task.first_step(), ..Order::default() }, Report::default())
+}
+
+/// Returns the magnitude of the reply.
+fn write(mut results: Results) -> u32 {
+    let (mut reply, mut rows) = (Reply::default(), PackedRows::default());
+    if let Some(paging) = results.paging {
+        while rows.pack(&mut results).is_some() {}
+        rows.write(&mut (0..paging.count.min(rows.count)), 0, &mut reply, &mut || true);
+    } else {
+        results.write(&mut reply, &mut || true);
+    }
+    reply.len().ilog2()
+}
+
+fn outcome(input: &[u8], run: impl Fn(&[u8]) -> Result<u32, Error>) -> u64 {
+    let size = memory::capped(MEMORY_MAX, || run(input)).map(|size| (size, input.len().checked_ilog2()));
+    answer(size.map_err(|Error(text)| String::from_iter(text.chars().take(9))))
+}
+
 fn search(start: &str, input: &[u8]) -> u64 {
-    let text = [start.as_bytes(), input, b"\nPARAMS\n2\np\nab"].concat();
-    let run = || {
-        let task = parse(&text)?;
-        let order = Order { step: task.first_step(), ..Order::default() };
-        Ok((reply_to(&task, order, Report::default())?, input.len().checked_ilog2()))
-    };
-    answer(memory::capped(MEMORY_MAX, run).map_err(|Error(text)| String::from_iter(text.chars().take(9))))
+    outcome(input, |input| find(&[start.as_bytes(), input, PARAMETERS].concat()).map(write))
+}
+
+fn fuse(input: &[u8]) -> Result<u32, Error> {
+    let (text, mut reply) = ([b"FT.HYBRID\ni\nSEARCH\n", input, PARAMETERS].concat(), Reply::default());
+    let (mut fusion, searches) =
+        Fusion::parse(&Vec::from_iter(text.split(|byte| *byte == b'\n')), MAXMEMORY)?;
+    let mut results =
+        searches.iter().map(|words| find(&words.join(&b'\n'))).collect::<Result<Vec<_>, _>>()?;
+    while !fusion.write(&mut results, 0.0, &mut reply, &mut || false)? {}
+    Ok(reply.len().ilog2())
 }
 
 /// Reads `input` both as an order and as a report.
@@ -215,5 +295,5 @@ fn take_part(line: &str, input: &[u8]) -> Result<u32, Error> {
         (Outcome::decode(input).and_then(Result::ok).unwrap_or_default(), Merge::new(&task));
     report.miscounted_slot();
     merge.add(report.clone()).and_then(|()| merge.report())?;
-    reply_to(&task, order.unwrap_or_default(), report)
+    collect(&task, order.unwrap_or_default(), report).map(write)
 }

@@ -56,5 +56,7 @@ pub const TARGETS: &[Target] = &[
     languages::PATH,
     languages::QUERY,
     languages::EXPRESSION,
+    languages::HYBRID,
+    languages::FILTER,
     languages::PART,
 ];
