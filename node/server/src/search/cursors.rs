@@ -162,29 +162,25 @@ fn tag_of(node: NodeId) -> u64 {
 pub fn aggregate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (user, command, name) = (call.client.user().clone(), call.command, call.args[1].to_vec());
     let (mut packed, mut bytes, mut first) = (PackedRows::default(), 0, None);
-    gather_call(
-        core,
-        call,
-        Box::new(move |core, results, reply, goes_on| {
-            let results = &mut results[0];
-            let Some(paging) = results.paging else { return Ok(results.write(reply, goes_on)) };
-            while let Some(block) = packed.pack(results) {
-                bytes += allocator::bytes_of(block);
-                if !goes_on() {
-                    return Ok(false);
-                }
+    gather_call(core, call, move |core, results, reply, goes_on| {
+        let results = &mut results[0];
+        let Some(paging) = results.paging else { return Ok(results.write(reply, goes_on)) };
+        while let Some(block) = packed.pack(results) {
+            bytes += allocator::bytes_of(block);
+            if !goes_on() {
+                return Ok(false);
             }
-            let page = match &mut first {
-                Some(page) => page,
-                none => {
-                    let rows = Kept::new(core, std::mem::take(&mut packed), bytes);
-                    let reader = Reader::new(&user, command, &name, &results.definition);
-                    none.insert(open(core, rows, paging, &results.definition, &reader)?)
-                }
-            };
-            Ok(page.write(reply, goes_on))
-        }),
-    )
+        }
+        let page = match &mut first {
+            Some(page) => page,
+            none => {
+                let rows = Kept::new(core, std::mem::take(&mut packed), bytes);
+                let reader = Reader::new(&user, command, &name, &results.definition);
+                none.insert(open(core, rows, paging, &results.definition, &reader)?)
+            }
+        };
+        Ok(page.write(reply, goes_on))
+    })
 }
 
 /// Returns the first page, and keeps a cursor if there are more.
@@ -293,15 +289,10 @@ pub fn cursor(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     // The rows are taken only when nothing can refuse the command any more.
     let mut page = None;
-    gather(
-        core,
-        call,
-        Vec::new(),
-        Box::new(move |core, _, reply, goes_on| {
-            page = page.take().or_else(|| take(core));
-            Ok(page.as_mut().ok_or(Error::new("Cursor not found"))?.write(reply, goes_on))
-        }),
-    )
+    gather(core, call, Vec::new(), move |core, _, reply, goes_on| {
+        page = page.take().or_else(|| take(core));
+        Ok(page.as_mut().ok_or(Error::new("Cursor not found"))?.write(reply, goes_on))
+    })
 }
 
 /// Sends a cluster client to the process that has a cursor. redis-py, for one, asks the node of its last aggregation, which
@@ -324,16 +315,12 @@ fn redirect(core: &Core, call: &Call<'_>, id: u64) -> CommandResult {
 
 /// FT.INFO. It counts the cursors of this process.
 pub fn describe(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    gather_call(
-        core,
-        call,
-        Box::new(|core, results, reply, goes_on| {
-            let name = results[0].definition.name();
-            let (all, own) = core.shared.cursors.with(|table| {
-                (table.by_id.len(), table.by_id.values().filter(|it| it.index.name() == name).count())
-            });
-            results[0].cursor_stats = [all, all, OF_USER_MAX, own];
-            Ok(results[0].write(reply, goes_on))
-        }),
-    )
+    gather_call(core, call, |core, results, reply, goes_on| {
+        let name = results[0].definition.name();
+        let (all, own) = core.shared.cursors.with(|table| {
+            (table.by_id.len(), table.by_id.values().filter(|it| it.index.name() == name).count())
+        });
+        results[0].cursor_stats = [all, all, OF_USER_MAX, own];
+        Ok(results[0].write(reply, goes_on))
+    })
 }

@@ -28,14 +28,11 @@ pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         let name = index.definition().name().to_vec();
         let commands = vec![vec![command.name.into(), name.clone(), b"DD".to_vec()]];
         if call.may_block {
-            return gather(
-                core,
-                call,
-                commands,
-                Box::new(move |core, _, _, _| drop_later(core, command, &name, context)),
-            );
+            return gather(core, call, commands, move |core, _, _, _| {
+                drop_later(core, command, &name, context)
+            });
         }
-        gather(core, call, commands, Box::new(|_, _, _, _| Ok(true)))?;
+        gather(core, call, commands, |_, _, _, _| Ok(true))?;
     }
     indexes::define(core, call)
 }

@@ -37,8 +37,17 @@ const CANNOT_WAIT: Error =
 
 /// Writes the reply from the results of the commands, as long as its last argument says so. It is called until it returns
 /// true. If it writes nothing, it must answer the client itself.
-pub type Finish =
-    Box<dyn FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>>;
+pub trait Finish:
+    'static + FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>
+{
+}
+
+impl<
+    F: 'static
+        + FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>,
+> Finish for F
+{
+}
 
 pub(super) struct Query {
     pub(super) context: ExecContext,
@@ -50,7 +59,7 @@ pub(super) struct Query {
     commands: Vec<Command>,
     /// Those of the commands that have ended.
     results: Vec<Results>,
-    finish: Finish,
+    finish: Box<dyn Finish>,
     reply: Reply,
     exempt: Exempt,
     start: TscInstant,
@@ -70,23 +79,22 @@ struct Retry {
 
 /// FT.SEARCH, FT.TAGVALS
 pub fn search(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    gather_call(core, call, Box::new(|_, results, reply, goes_on| Ok(results[0].write(reply, goes_on))))
+    gather_call(core, call, |_, results, reply, goes_on| Ok(results[0].write(reply, goes_on)))
 }
 
 /// FT.HYBRID
 pub fn hybrid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (maxmemory, start) = (core.env.config().limits.maxmemory as usize, TscInstant::now());
     let (mut fusion, searches) = Fusion::parse(call.args, maxmemory).map_err(|error| Error::text(error.0))?;
-    let finish: Finish = Box::new(move |_, results, reply, goes_on| {
+    gather(core, call, searches, move |_, results, reply, goes_on| {
         fusion
             .write(results, start.elapsed_ns() as f64 / 1e6, reply, goes_on)
             .map_err(|error| Error::text(error.0))
-    });
-    gather(core, call, searches, finish)
+    })
 }
 
 /// [`gather`] for the command of `call` itself.
-pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: Finish) -> CommandResult {
+pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: impl Finish) -> CommandResult {
     // The command may have been renamed.
     let command =
         [call.command.name.as_bytes()].iter().chain(&call.args[1..]).map(|word| word.to_vec()).collect();
@@ -95,7 +103,12 @@ pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: Finish) -> Comm
 
 /// Runs `commands` on the whole cluster, one after another, with the permissions of `call`. Blocks its client if that takes
 /// longer than a slice.
-pub fn gather(core: &mut Core, call: &mut Call<'_>, commands: Vec<Command>, finish: Finish) -> CommandResult {
+pub fn gather(
+    core: &mut Core,
+    call: &mut Call<'_>,
+    commands: Vec<Command>,
+    finish: impl Finish,
+) -> CommandResult {
     let context = core.exec_context(call.client);
     let mut query = Box::new(Query {
         context,
@@ -105,7 +118,7 @@ pub fn gather(core: &mut Core, call: &mut Call<'_>, commands: Vec<Command>, fini
         accepts_lag: context.origin == Origin::Ingress || call.client.is_readonly() || !call.may_block,
         commands,
         results: Vec::new(),
-        finish,
+        finish: Box::new(finish),
         reply: Reply::new(call.client.proto()),
         exempt: Exempt::default(),
         start: TscInstant::now(),
