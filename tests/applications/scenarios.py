@@ -63,21 +63,24 @@ def balance(deployment):
         return calm(deployment)
     masters = deployment.masters()
     source = owner(masters, SLOTS[0])
-    others = (key for key in map("hot{}".format, itertools.count()) if owner(masters, slot_of(key)) == source)
-    # The hottest slot moves first, if it fits on another core.
-    keys = [TAGS[0]] * 2 + list(itertools.islice(others, 4 * deployment.cores))
+    client = deployment.connect(source.address)
 
     def heat():
-        for key in keys:
-            deployment.call(source.address, "EVAL", "for i = 1, 500000 do end", 1, key)
-            time.sleep(0.005)
+        own = [node for node in deployment.nodes(source.address) if node.id == source.id]
+        others = (key for key in map("hot{}".format, itertools.count()) if owner(own, slot_of(key)))
+        # The hottest slot moves first, if it fits on another core.
+        keys = [TAGS[0]] * 2 + list(itertools.islice(others, 4 * deployment.cores))
+        client.send(b"".join(client.encode(["EVAL", "for i = 1, 500000 do end", 1, key]) for key in keys))
+        for _ in keys:
+            client.read(raises=False)
     if isinstance(deployment, Ours):
         deployment.call(source.address, "CONFIG", "SET", "slot-balance", "auto")
         until("the slot has moved", lambda: owner(deployment.nodes(source.address), SLOTS[0]).id != source.id or heat())
         deployment.call(source.address, "CONFIG", "SET", "slot-balance", "off")
     else:
-        for _ in range(20):
+        for _ in range(30):
             heat()
+            time.sleep(0.1)
         move_atomically(deployment, SLOTS[0], source, next(node for node in masters if node != source and node.address[0] == source.address[0]))
 
 

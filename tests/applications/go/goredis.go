@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -35,12 +37,16 @@ func startGoRedis() {
 		return check(err, last.Val() == value, "a pipeline out of order")
 	})
 	newFeature("go-redis:transaction").append(func(key, value string) error {
-		return client.Watch(ctx, func(watching *redis.Tx) error {
+		// Watch returns nil if its last attempt was redirected.
+		outcome := errors.New("Watch has not run the transaction")
+		err := client.Watch(ctx, func(watching *redis.Tx) error {
 			transaction := watching.TxPipeline()
 			length, count := transaction.RPush(ctx, key, value), transaction.Incr(ctx, counter(key))
 			_, err := transaction.Exec(ctx)
-			return check(err, length.Val() == count.Val(), "half a transaction")
+			outcome = check(err, length.Val() == count.Val(), "half a transaction")
+			return outcome
 		}, key)
+		return cmp.Or(err, outcome)
 	})
 	script := redis.NewScript(push)
 	newFeature("go-redis:script").append(func(key, value string) error { return script.Run(ctx, client, []string{key}, value).Err() })

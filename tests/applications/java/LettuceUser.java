@@ -25,7 +25,7 @@ class LettuceUser {
     }
 
     static ClusterClientOptions tunedOptions() {
-        var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(5)).build();
+        var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(5)).dynamicRefreshSources(false).build();
         var socket = SocketOptions.builder().connectTimeout(Duration.ofSeconds(3)).build();
         return ClusterClientOptions.builder().topologyRefreshOptions(refresh).socketOptions(socket).build();
     }
