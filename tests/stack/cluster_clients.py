@@ -27,7 +27,8 @@ FIELDS = [{"name": "kind", "type": "tag"}, {"name": "v", "type": "vector", "attr
 
 class RedisVL:
     def __init__(self, port):
-        client = redis.RedisCluster("127.0.0.1", port, password=PASSWORD)
+        # In a cluster, RedisVL 0.30 reads FT.INFO only in the form of RESP2.
+        client = redis.RedisCluster("127.0.0.1", port, password=PASSWORD, protocol=2)
         self.index = SearchIndex.from_dict({"index": {"name": "vl", "prefix": "vl"}, "fields": FIELDS}, redis_client=client)
 
     def create(self):

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
 use super::{machine, text};
+use crate::nodes::Implementation::{Ours, Valkey};
+use crate::nodes::attach;
 use crate::one_server::{Server, expect};
 
 const PATIENT: [&str; 4] = ["--appendonly", "yes", "--cluster-node-timeout", "20000"];
@@ -74,6 +76,18 @@ fn a_peer_without_the_password_neither_gets_nor_changes_an_index() {
     all_get(&[&stranger], "FT.CREATE other SCHEMA a TAG");
     define(&stranger, "CONFIG SET masterauth secret");
     all_get(&[&stranger], "FT.CREATE other SCHEMA a TAG;FT.CREATE own SCHEMA a TAG");
+}
+
+#[test]
+fn a_valkey_replica_loses_no_write_beside_a_change_of_an_index() {
+    let (ours, theirs) = (Ours.master(), Valkey.empty());
+    define(&ours, "FT.CREATE i SCHEMA a TAG");
+    attach(&theirs, &ours);
+    let client = &mut ours.connect_when_ok();
+    wait_until("it knows its replica", || client.line("CLUSTER NODES").text().contains("slave"));
+    expect(client, "MULTI;FT.DROPINDEX i;SET k 1;EXEC", "*[-ERR a transaction");
+    expect(client, "FT.ALIASADD all i;SET k 2;WAIT 1 0", ":1");
+    expect(&mut Client::connect(theirs.port), "READONLY;GET k", "2");
 }
 
 /// `tests/stack/migrate.py` has had Redis Stack write the sample: a snapshot, and then commands.

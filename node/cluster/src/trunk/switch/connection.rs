@@ -142,7 +142,7 @@ impl Connection {
             self.stream.extend_from_slice(frame::payload(&self.input[..len])?);
         }
         self.input.drain(..len);
-        let lane = (self.stage > Stage::AwaitsHello).then(|| self.lane);
+        let lane = (self.stage > Stage::AwaitsHello).then_some(self.lane);
         let items = frame::take_items(&mut self.stream, lane)?;
         if self.stage == Stage::AwaitsPing && !matches!(items.first(), None | Some(Item::Ping)) {
             return Err(OUT_OF_PLACE.into());
