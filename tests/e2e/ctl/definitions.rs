@@ -71,6 +71,8 @@ fn a_replica_runs_the_version_of_its_process_and_keeps_that_of_its_master() {
     master.call(&["FUNCTION", "LOAD", &library(2)]);
     assert_eq!(master.line("WAIT 1 0").integer(), 1);
     assert_eq!((versions(&a), versions(&b)), ([2, 2], [1, 1]));
+    // A cluster client may not know yet that this core has become a replica.
+    assert_eq!(core_with_role(&a, "slave").line("FT.CREATE i SCHEMA t TAG"), Value::ok());
     a.kill();
     core_with_role(&b, "slave").line("CLUSTER FAILOVER TAKEOVER");
     wait_until("the later version has won", || versions(&b) == [2, 2]);

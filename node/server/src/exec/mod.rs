@@ -38,6 +38,7 @@ use crate::client::transaction::{Queued, exec_abort_for};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::handlers::client::apply_missed_kills;
 use crate::core::Core;
+use crate::definitions::indexes;
 use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
 use crate::exec::place::{Place, check_place, place_request, place_transaction};
@@ -167,6 +168,7 @@ impl Core {
             Ok(()) => {}
             // A failover and a shutdown wait for what replicas acknowledge.
             Err(Obstacle::Later) if client.is_replica() => {}
+            Err(Obstacle::State(error)) if indexes::is_left_to_masters(&self.cluster, command, &error) => {}
             Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
         match place {

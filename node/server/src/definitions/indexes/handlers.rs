@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use ::acl::Need;
 use ::search::{Command, Definition, is_alias, shown};
 use cluster::Cluster;
+use commands::table::CommandRef;
 use commands::{CommandResult, Error};
 use resp::Reply;
 
 use super::{conform, exchange, replay};
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::route::READ_ONLY;
 use crate::search::NEEDS_INGRESS;
 use crate::storage::LOADING;
 
@@ -72,6 +74,16 @@ pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
         _ => Ok(()),
     };
     cost.map_err(|why| Error::text(why.0))
+}
+
+/// Whether the masters beside a replica decide on a command that it would refuse. A change of an index has no key, so no
+/// redirection would tell a cluster client that its master has become a replica.
+#[cold]
+pub fn is_left_to_masters(cluster: &Cluster, command: CommandRef, refusal: &Error) -> bool {
+    command.is_search()
+        && *refusal == READ_ONLY
+        && cluster.myself().is_replica()
+        && cluster.process_votes() > 0
 }
 
 /// A replica that does not know a command discards its whole transaction, with the writes to keys.

@@ -26,7 +26,7 @@ use runtime::allocator;
 
 pub use self::conform::run as conform;
 pub use self::exchange::{hurry, serve};
-pub use self::handlers::{check, define, list};
+pub use self::handlers::{check, define, is_left_to_masters, list};
 pub use self::replay::{files_loaded, flushed, import, install};
 use crate::core::Core;
 
