@@ -123,3 +123,22 @@ fn a_search_fails_if_a_process_is_lost() {
     let reply = ask(client, COUNT);
     assert!(reply.starts_with("-TRYAGAIN") || reply.starts_with("-CLUSTERDOWN"), "{reply}");
 }
+
+#[test]
+fn cursors_and_hybrid_searches_span_processes() {
+    let (old, new) = start();
+    old.client().lines((0..60).map(|n| format!("HSET d:{n} t x,{} n {n} v {n:04}", "dog,".repeat(n % 9))));
+    let fused = |node: &mut Client| {
+        node.line("FT.HYBRID i SEARCH dog VSIM @v 0033 COMBINE LINEAR 0").items()[3].clone()
+    };
+    let alone = fused(&mut old.core(0));
+    assert_eq!(alone.items().len(), 10);
+    spread(&old, &new, 60);
+    let [first, sibling, other, _] = &mut nodes(&old, &new);
+    assert_eq!(fused(other), alone);
+    let page = first.line("FT.AGGREGATE i * SORTBY 1 @n MAX 60 WITHCURSOR COUNT 59");
+    let read = format!("FT.CURSOR READ i {}", &page.items()[1].to_string()[1..]);
+    expect(other, &read, "-ASK 0 127.0.0.1:");
+    drop(new);
+    expect(sibling, &read, "*[*[:60, *[n, 59]], :0]");
+}

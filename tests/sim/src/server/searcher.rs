@@ -32,7 +32,7 @@ fn dogs(n: u8) -> usize {
 /// A query, and the words of its reply.
 type Query = (&'static str, fn(&Scan<'_>) -> Vec<String>);
 
-const QUERIES: [Query; 6] = [
+const QUERIES: [Query; 7] = [
     ("FT.SEARCH index @color:{red} NOCONTENT LIMIT 0 99", |scan| {
         page(scan, 99, |n| (color(n) == "red").then_some(0))
     }),
@@ -54,6 +54,15 @@ const QUERIES: [Query; 6] = [
             .chain(numbers.iter().flat_map(|n| ["n".into(), n.to_string()]))
             .collect()
     }),
+    ("FT.HYBRID index SEARCH dog VSIM @v k COMBINE RRF 2 WINDOW 3 LOAD 1 @__key SORTBY 1 @__key", |scan| {
+        let sides = [
+            page(scan, 3, |n| (dogs(n) > 0).then(|| 3 - dogs(n))),
+            page(scan, 3, |n| Some(n.abs_diff(b'k' - b'a').into())),
+        ];
+        let keys = BTreeSet::from_iter(sides.iter().flat_map(|words| &words[1..]));
+        let start = ["total_results".into(), keys.len().to_string(), "results".into()];
+        start.into_iter().chain(keys.into_iter().flat_map(|key| ["__key".into(), key.clone()])).collect()
+    }),
     ("FT.TAGVALS index color", |scan| {
         BTreeSet::from_iter(scan.iter().map(|(_, n)| color(*n).into())).into_iter().collect()
     }),
@@ -70,19 +79,20 @@ fn page(scan: &Scan<'_>, count: usize, rank: fn(u8) -> Option<usize>) -> Vec<Str
 
 fn words(reply: &Value) -> Vec<String> {
     match reply {
-        Value::Array(items) => items.iter().flat_map(words).collect(),
+        // What follows in the reply of FT.HYBRID varies.
+        Value::Array(items) => items.iter().flat_map(words).take_while(|word| word != "warnings").collect(),
         Value::Integer(number) => vec![number.to_string()],
         _ => vec![reply.text().into()],
     }
 }
 
-/// What the replies to a read of each key say. `None` if a read has failed.
+/// What the replies to a read of each key say, after the FILTER of the index. `None` if a read has failed.
 fn scanned<'a>(keys: &'a [String], replies: &[Value]) -> Option<Scan<'a>> {
     let is_whole =
         replies.len() >= keys.len() && replies[..keys.len()].iter().all(|reply| reply.error().is_none());
     let found =
         keys.iter().zip(replies).filter_map(|(key, reply)| Some((key.as_str(), reply.text().parse().ok()?)));
-    is_whole.then(|| found.collect())
+    is_whole.then(|| found.filter(|(_, n)| *n != 13).collect())
 }
 
 struct Searcher {
@@ -167,7 +177,7 @@ impl Searcher {
         let (kind, path) = if self.is_json { ("JSON", "$.") } else { ("HASH", "") };
         let schema = FIELDS.map(|(name, options)| format!("{path}{name} AS {name} {options}")).join(" ");
         // It fails unless this is the first time, or the index was dropped.
-        self.call(&format!("FT.CREATE index ON {kind} PREFIX 1 doc: SCHEMA {schema}")).await?;
+        self.call(&format!("FT.CREATE index ON {kind} PREFIX 1 doc: FILTER @n!=13 SCHEMA {schema}")).await?;
         for _ in 0..if round == 0 { keys.len() } else { dice.between(1, 6) } {
             let (key, n) = (dice.pick(keys), dice.below(26) as u8);
             let (color, text, v) =
@@ -205,6 +215,20 @@ impl Searcher {
         Some(replies)
     }
 
+    /// The reply to an aggregation, from a cursor that is read on any port of the machine.
+    async fn read_pages(&mut self, mut node: Node, query: &str, dice: &mut Dice) -> Option<Value> {
+        let (mut line, mut whole) = (format!("{query} WITHCURSOR COUNT {}", dice.between(1, 9)), Vec::new());
+        loop {
+            let reply = self.send(node, &[&line]).await?;
+            let [page, Value::Integer(id)] = reply.items() else { return None };
+            whole.extend_from_slice(&page.items()[usize::from(!whole.is_empty())..]);
+            if *id == 0 {
+                return Some(Value::Array(whole));
+            }
+            (node, line) = (self.world.some_port(node.machine, dice), format!("FT.CURSOR READ index {id}"));
+        }
+    }
+
     async fn compare(&mut self, keys: &[String], start: u64, dice: &mut Dice) -> Option<()> {
         let (world, (query, answer)) = (self.world, dice.pick(&QUERIES));
         let (before, mut replies) = (self.read(keys, "PING").await?, Vec::new());
@@ -214,7 +238,10 @@ impl Searcher {
             } else {
                 dice.pick(&world.cores())
             };
-            replies.extend(self.send(node, &[query]).await);
+            replies.extend(match query.starts_with("FT.AGGREGATE") && dice.chance(50) {
+                true => self.read_pages(node, query, dice).await,
+                false => self.send(node, &[query]).await,
+            });
         }
         let after = self.read(keys, query).await?;
         let Some(scan) = scanned(keys, &after) else { return Some(()) };
