@@ -57,6 +57,13 @@ fn spread(old: &Server, new: &Process, count: usize) {
     await_count(old, new, count);
 }
 
+/// Begins to move the slot of `b` key by key.
+fn split(source: &mut Client, target: &mut Client) {
+    let (from, to) = (source.line("CLUSTER MYID").text(), target.line("CLUSTER MYID").text());
+    expect(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"), "+OK");
+    expect(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
+}
+
 #[test]
 fn each_node_finds_what_one_process_finds() {
     let (old, new) = start();
@@ -98,9 +105,7 @@ fn each_key_of_a_split_slot_counts_once() {
     let (old, new) = start();
     let [source, other, target, _] = &mut nodes(&old, &new);
     source.lines((0..20).map(|n| format!("HSET {{b}}{n} n {n}")));
-    let (from, to) = (source.line("CLUSTER MYID").text(), target.line("CLUSTER MYID").text());
-    expect(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}"), "+OK");
-    expect(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
+    split(source, target);
     await_count(&old, &new, 20);
     for n in 0..20 {
         send(source, &format!("MIGRATE 127.0.0.1 {} {{b}}{n} 0 30000", new.port));
@@ -115,8 +120,8 @@ fn each_key_of_a_split_slot_counts_once() {
 fn a_search_fails_if_a_process_is_lost() {
     let (old, mut new) = start();
     let client = &mut old.client();
-    client.lines((0..50).map(|n| format!("HSET d:{n} n {n}")));
-    spread(&old, &new, 50);
+    split(&mut old.core(0), &mut Client::connect(new.port));
+    await_count(&old, &new, 0);
     new.freeze();
     expect(client, &format!("{COUNT} TIMEOUT 20"), "-Timeout limit was reached");
     new.kill();
