@@ -6,7 +6,7 @@ use std::thread;
 
 use kit::{Client, Process, Value, encode, ringmaster, wait_until};
 
-use crate::one_server::Server;
+use crate::one_server::{Server, expect};
 
 fn slot_of(client: &mut Client, key: &str) -> u16 {
     match client.call(&["CLUSTER", "KEYSLOT", key]) {
@@ -95,4 +95,19 @@ fn a_core_that_is_added_gets_its_share() {
     wait_until("the third has its share", || slots(2) >= 2700);
     wait_until("all slots are served", || (0..3).map(slots).sum::<u32>() == 16384);
     assert!(server.log().contains("it has none"));
+    assert_eq!(ranges(server.port + 2).len(), 1);
+}
+
+#[test]
+fn a_fragmented_slot_map_is_merged() {
+    let server = Server::start(2, &[]);
+    let (mut client, port) = (server.client(), server.process.port);
+    let slots: Vec<u16> = (0..40).map(|i| slot_of(&mut client, "b") + 2 * i).collect();
+    let listed: String = slots.iter().map(|slot| format!("{slot} {slot} ")).collect();
+    let id = server.core(1).line("CLUSTER MYID").text();
+    expect(&mut server.core(0), &format!("SET b 1;CLUSTER MIGRATESLOTS SLOTSRANGE {listed}NODE {id}"), "+OK");
+    wait_until("the slots have moved", || [port, port + 1].iter().all(|port| ranges(*port).len() == 41));
+    expect(&mut client, "CONFIG SET slot-balance auto", "+OK");
+    wait_until("the ranges are merged", || ranges(port).len() + ranges(port + 1).len() <= 25);
+    assert_eq!(client.line("GET b").text(), "1");
 }

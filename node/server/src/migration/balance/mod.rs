@@ -3,6 +3,7 @@
 //! All costs are averages over several measurements, taken once a second.
 
 pub mod plan;
+mod ranges;
 mod run;
 
 use std::collections::VecDeque;
@@ -110,6 +111,8 @@ pub struct Balance {
     imbalanced_for: u32,
     /// For how many more measurements nothing is moved.
     cooldown: u32,
+    /// Whether this core finds too many ranges in the process.
+    merges: bool,
     /// When slots were moved during the last minute, unix ms.
     moves: VecDeque<u64>,
 }

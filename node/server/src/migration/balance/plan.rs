@@ -1,15 +1,18 @@
 //! Decides which slots a core gives to which sibling. Pure: takes loads, returns a move.
 //!
-//! Cores only give slots away and never take any. Only the core with the highest load gives, or the one with the most
-//! slots if a sibling has none. So two cores never act on the same imbalance.
+//! Cores only give slots away and never take any. Only the core with the highest load gives, the one with the most
+//! slots if a sibling has none, or the one with the most ranges if there are too many. So two cores never act on the same
+//! imbalance.
 //!
-//! The hottest slots that fit into the load gap move first. That needs few moves and never reverses the gap. A slot
-//! hotter than the gap stays, because it would only move the problem to the sibling.
+//! Only slots that fit into the load gap move, so it is never reversed. A slot hotter than the gap stays, because it would
+//! only move the problem to the sibling. `ranges` chooses among the others.
 
 use std::cmp::Reverse;
 
 use base::Slot;
 use base::probe;
+
+use super::ranges::{Map, Run, slots_of};
 
 /// Cores are balanced if their loads differ by at most 1/14 of the higher load.
 const TOLERATED: u64 = 14;
@@ -26,11 +29,8 @@ const SAMPLES_SMALL: u32 = 6;
 /// A core below this load is idle. In microseconds per second: 1%.
 const IDLE: u64 = 10_000;
 
-/// A move must close at least 1/4 of the gap.
+/// The slots that fit into the gap must be able to close at least 1/4 of it.
 const MIN_GAIN: u64 = 4;
-
-/// Maximum number of slots in one move that balances loads.
-const SLOTS_MAX: usize = 512;
 
 /// The load of a core.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +39,8 @@ pub struct CoreLoad {
     pub(super) load: u64,
     /// Number of slots.
     pub(super) slots: usize,
+    /// Whether it finds too many ranges. All cores merge while any does, because one may miss a state of the map.
+    pub(super) merges: bool,
 }
 
 /// A decision to give slots to a sibling.
@@ -54,21 +56,49 @@ pub struct Move {
 }
 
 /// Decides what core `me` should give away. `loads` are the loads of all cores, `None` for cores that take no slots.
-/// `mine` are the slots of `me` with their costs. A core `is_near` if it is on the same NUMA node.
+/// `mine` are the slots of `me` in order, with their costs. A core `is_near` if it is on the same NUMA node.
 pub fn plan(
     me: usize,
     loads: &[Option<CoreLoad>],
     mine: &[(Slot, u64)],
+    map: &Map,
     is_near: impl Fn(usize) -> bool,
 ) -> Option<Move> {
     let known: Vec<(usize, CoreLoad)> =
         loads.iter().enumerate().filter_map(|(core, load)| Some((core, (*load)?))).collect();
     fill_empty(me, &known, mine)
-        .or_else(|| balance_load(me, &known, mine, &is_near))
-        .or_else(|| balance_load(me, &known, mine, &|_| true))
+        .or_else(|| merge_ranges(me, &known, mine, map))
+        .or_else(|| balance_load(me, &known, mine, map, &is_near))
+        .or_else(|| balance_load(me, &known, mine, map, &|_| true))
 }
 
-/// Gives a sibling without slots an equal share of all slots, evenly chosen from cold to hot.
+fn is_merging(known: &[(usize, CoreLoad)]) -> bool {
+    known.iter().any(|(_, core)| core.merges)
+}
+
+/// Gives small and cold ranges to a sibling that owns the slots next to them, and has little load.
+fn merge_ranges(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)], map: &Map) -> Option<Move> {
+    if !is_merging(known) {
+        return None;
+    }
+    let position = |core: usize| known.binary_search_by_key(&core, |(it, _)| *it).ok();
+    let mut borders = vec![0; known.len()];
+    map.borders().flatten().filter_map(position).for_each(|at| borders[at] += 1);
+    let ((_, own), count) =
+        known.iter().zip(borders).max_by_key(|(_, count)| *count).filter(|((core, _), _)| *core == me)?;
+    let mean = (known.iter().map(|(_, core)| core.load).sum::<u64>() / known.len() as u64).max(IDLE);
+    let harm = |to: usize, run: &Run| {
+        let theirs = known[position(to)?].1;
+        // The slots count too, so that an idle process does not gather them on one core.
+        let slots = (run.slots.len() + theirs.slots / 8) as u64 * mean / own.slots as u64;
+        Some(theirs.load + 2 * run.cost + slots)
+    };
+    let (to, runs) = map.merge(mine, mean / TOLERATED, harm)?;
+    let reason = format!("they join its ranges, this core has {count} borders with siblings");
+    Some(Move { to, slots: slots_of(&runs), reason, samples: probe::limit(SAMPLES_LARGE, 1) })
+}
+
+/// Gives a sibling without slots an equal share of all slots.
 fn fill_empty(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> Option<Move> {
     let (to, _) = known.iter().find(|(core, load)| load.slots == 0 && *core != me)?;
     let most = known.iter().map(|(_, core)| core.slots).max()?;
@@ -77,9 +107,7 @@ fn fill_empty(me: usize, known: &[(usize, CoreLoad)], mine: &[(Slot, u64)]) -> O
     }
     let even = known.iter().map(|(_, core)| core.slots).sum::<usize>() / known.len();
     let count = even.min(mine.len().saturating_sub(even));
-    let mut by_cost = mine.to_vec();
-    by_cost.sort_by_key(|(slot, cost)| (*cost, *slot));
-    let slots: Vec<Slot> = (0..count).map(|i| by_cost[i * mine.len() / count].0).collect();
+    let slots = mine[mine.len() - count..].iter().map(|(slot, _)| *slot).collect();
     let reason = format!("it has none, this core has {}", mine.len());
     (count > 0).then_some(Move { to: *to, slots, reason, samples: SAMPLES_LARGE })
 }
@@ -90,6 +118,7 @@ fn balance_load(
     me: usize,
     known: &[(usize, CoreLoad)],
     mine: &[(Slot, u64)],
+    map: &Map,
     is_near: &dyn Fn(usize) -> bool,
 ) -> Option<Move> {
     let most = known.iter().map(|(_, core)| core.load).max()?;
@@ -102,20 +131,15 @@ fn balance_load(
         return None;
     }
     let gap = (most - mean).min(mean - theirs.load);
-    let mut by_cost: Vec<_> = mine.iter().filter(|(_, cost)| *cost > 0).collect();
-    by_cost.sort_by_key(|(slot, cost)| (Reverse(*cost), *slot));
-    let (mut left, mut slots) = (gap, Vec::new());
-    for (slot, cost) in by_cost {
-        if *cost <= left && slots.len() < SLOTS_MAX {
-            left -= cost;
-            slots.push(*slot);
-        }
+    if mine.iter().map(|(_, cost)| *cost).filter(|cost| *cost <= gap).sum::<u64>() < gap / MIN_GAIN {
+        return None;
     }
+    let slots = slots_of(&map.clone().fill(mine, *to, gap, !is_merging(known)));
     let percent = |load: u64| load * 100 / total;
     let reason = format!("this core has {}% of the load, it has {}%", percent(most), percent(theirs.load));
     let (large, small) = probe::limit((SAMPLES_LARGE, SAMPLES_SMALL), (1, 2));
     let samples = if most - theirs.load > most / LARGE { large } else { small };
-    (gap - left >= gap / MIN_GAIN && !slots.is_empty()).then_some(Move { to: *to, slots, reason, samples })
+    (!slots.is_empty()).then_some(Move { to: *to, slots, reason, samples })
 }
 
 #[cfg(test)]
@@ -131,7 +155,17 @@ mod tests {
     }
 
     fn core_load(load: u64, slots: usize) -> Option<CoreLoad> {
-        Some(CoreLoad { load, slots })
+        Some(CoreLoad { load, slots, merges: false })
+    }
+
+    /// The plan of a core whose slots adjoin no others.
+    fn plan(
+        me: usize,
+        loads: &[Option<CoreLoad>],
+        mine: &[(Slot, u64)],
+        is_near: fn(usize) -> bool,
+    ) -> Option<Move> {
+        super::plan(me, loads, mine, &Map(vec![Some(me as u16); mine.len()]), is_near)
     }
 
     /// The move as text.
@@ -145,7 +179,7 @@ mod tests {
     #[test]
     fn the_busiest_gives_what_fits_into_the_gap() {
         let loads = [core_load(700_000, 5), core_load(300_000, 5)];
-        assert_eq!(given(0, &loads, &[300_000, 150_000, 140_000, 60_000, 50_000]), "[1, 4] to 1");
+        assert_eq!(given(0, &loads, &[300_000, 150_000, 140_000, 60_000, 50_000]), "[2, 3] to 1");
         assert_eq!(given(1, &loads, &[300_000]), "nothing");
         // One slot causes all the load, so moving it would not help.
         assert_eq!(given(0, &[core_load(700_000, 1), core_load(0, 1)], &[700_000]), "nothing");
@@ -171,7 +205,7 @@ mod tests {
     #[test]
     fn of_three_the_least_busy_is_filled_up_to_the_mean() {
         let loads = [core_load(600_000, 6), core_load(200_000, 1), core_load(100_000, 1)];
-        assert_eq!(given(0, &loads, &[100_000; 6]), "[0, 1] to 2");
+        assert_eq!(given(0, &loads, &[100_000; 6]), "[4, 5] to 2");
     }
 
     #[test]
@@ -186,33 +220,72 @@ mod tests {
     #[test]
     fn a_core_without_slots_gets_its_share() {
         let loads = [core_load(0, 6), core_load(0, 3), core_load(0, 0)];
-        assert_eq!(given(0, &loads, &[0; 6]), "[0, 2, 4] to 2");
+        assert_eq!(given(0, &loads, &[0; 6]), "[3, 4, 5] to 2");
         assert_eq!(given(1, &loads, &[0; 3]), "nothing");
         assert_eq!(given(0, &[core_load(0, 0), core_load(0, 0)], &[]), "nothing");
+    }
+
+    /// Carries out moves until there is none. Returns their number, the most borders on the way, and the final loads.
+    fn settle(map: &mut Map, cores: usize, costs: &[u64]) -> (usize, usize, Vec<u64>) {
+        let (mut merges, mut borders) = (false, 0);
+        for moves in 0..2000 {
+            (merges, borders) = (map.needs_merging(merges), borders.max(map.borders().count()));
+            let mut owned = vec![Vec::new(); cores];
+            for ((slot, owner), cost) in Slot::all().zip(&map.0).zip(costs) {
+                owner.iter().for_each(|core| owned[usize::from(*core)].push((slot, *cost)));
+            }
+            let sum = |mine: &Vec<(Slot, u64)>| mine.iter().map(|(_, cost)| cost).sum();
+            let loads: Vec<_> = owned
+                .iter()
+                .map(|mine| Some(CoreLoad { load: sum(mine), slots: mine.len(), merges }))
+                .collect();
+            let mut turns = (0..cores).map(|core| (core + moves) % cores);
+            match turns.find_map(|core| super::plan(core, &loads, &owned[core], map, |_| true)) {
+                Some(next) => next.slots.iter().for_each(|slot| map.0[slot.index()] = Some(next.to as u16)),
+                None => return (moves, borders, owned.iter().map(sum).collect()),
+            }
+        }
+        panic!("it does not come to rest");
+    }
+
+    fn is_even(loads: &[u64]) -> bool {
+        loads.iter().all(|one| loads.iter().all(|other| one * 9 <= other * 10))
     }
 
     #[test]
     fn a_skewed_load_is_even_after_a_few_moves() {
         // Slot costs follow a Zipf distribution. The first core has the hottest slots.
-        let cost = |i: u16| 400_000 / (u64::from(i) + 1);
-        let mut homes: Vec<usize> = (0..2000).map(|i| usize::from(i >= 200)).collect();
-        let mut moves = 0;
-        loop {
-            let of = |core: usize| -> Vec<(Slot, u64)> {
-                let here = (0..2000u16).filter(|i| homes[usize::from(*i)] == core);
-                here.map(|i| (slot(i), cost(i))).collect()
-            };
-            let loads: Vec<Option<CoreLoad>> = (0..2)
-                .map(|core| core_load(of(core).iter().map(|(_, cost)| cost).sum(), of(core).len()))
-                .collect();
-            let Some(next) = (0..2).find_map(|core| plan(core, &loads, &of(core), |_| true)) else {
-                let totals: Vec<u64> = loads.iter().map(|core| core.unwrap().load).collect();
-                assert!(totals[0].abs_diff(totals[1]) <= totals[0].max(totals[1]) / 10, "{totals:?}");
-                break;
-            };
-            next.slots.iter().for_each(|slot| homes[slot.index()] = next.to);
-            moves += 1;
-            assert!(moves < 5, "it does not come to rest");
+        let costs: Vec<u64> = (1..=2000).map(|rank| 400_000 / rank).collect();
+        let (moves, _, loads) =
+            settle(&mut Map((0..2000).map(|i| Some(u16::from(i >= 200))).collect()), 2, &costs);
+        assert!(moves < 5 && is_even(&loads), "{moves} moves, {loads:?}");
+    }
+
+    #[test]
+    fn the_ranges_stay_few_while_the_hot_slots_keep_changing() {
+        let mut map = Map((0..2000).map(|i| Some(i / 250)).collect());
+        for round in 1..30 {
+            let costs: Vec<u64> =
+                (0..2000).map(|i| 2_000_000 / ((i + 71 * round as u64).pow(3) % 2003 + 3)).collect();
+            let (_, borders, loads) = settle(&mut map, 8, &costs);
+            assert!(borders <= 56 && is_even(&loads), "round {round}: {borders} borders, {loads:?}");
         }
+    }
+
+    #[test]
+    fn a_fragmented_map_is_merged_with_and_without_load() {
+        for cost in [0, 1000] {
+            let mut map = Map((0..1000).map(|i| Some(i % 4)).collect());
+            let (.., loads) = settle(&mut map, 4, &[cost; 1000]);
+            assert!(map.borders().count() <= 48 && is_even(&loads), "{loads:?}");
+            let slots = [0, 1, 2, 3].map(|core| map.0.iter().filter(|it| **it == Some(core)).count());
+            assert!(slots.iter().all(|count| (125..375).contains(count)), "{slots:?}");
+        }
+    }
+
+    #[test]
+    fn ranges_between_those_of_other_processes_stay() {
+        let mut map = Map((0..1000).map(|i| (i % 2 == 0).then_some(i / 2 % 2)).collect());
+        assert_eq!(settle(&mut map, 2, &[1000; 1000]).0, 0);
     }
 }

@@ -10,8 +10,8 @@
 //! - Single measurements are noisy. So costs are averaged, an imbalance must last for some time (longer if it is
 //!   small), and each move is followed by a pause.
 
-use base::Slot;
 use base::probe::{self, Mark};
+use base::{SLOT_COUNT, Slot};
 use config::SlotBalance;
 use runtime::log::{notice, warning};
 
@@ -19,6 +19,7 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
+use crate::migration::balance::ranges::Map;
 use crate::migration::handover::move_slots;
 
 /// How many measurements to wait after a move.
@@ -50,8 +51,10 @@ fn next_move(core: &mut Core, may_move: bool) -> Option<Move> {
     if core.env.config().ringmaster.slot_balance == SlotBalance::Off || core.mesh.node_ids().len() < 2 {
         return None;
     }
-    let mine = slot_costs(core);
-    let load = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len() };
+    let (mine, map) = (slot_costs(core), slot_map(core));
+    let merges = map.needs_merging(core.migration.balance.merges);
+    core.migration.balance.merges = merges;
+    let load = CoreLoad { load: mine.iter().map(|(_, cost)| cost).sum(), slots: mine.len(), merges };
     let is_known = core.migration.balance.core_cost.is_known();
     let load = (core.cluster.myself().is_master() && is_known).then_some(load);
     core.mesh.send_to_all(|| Message::Load(load));
@@ -64,7 +67,7 @@ fn next_move(core: &mut Core, may_move: bool) -> Option<Move> {
     let is_near = |core_index: usize| {
         core.env.process().cores()[core_index].numa_node() == core.env.location().numa_node()
     };
-    let plan = load.and_then(|_| plan::plan(usize::from(core.env.index()), &loads, &mine, is_near));
+    let plan = load.and_then(|_| plan::plan(usize::from(core.env.index()), &loads, &mine, &map, is_near));
     core.migration.balance.confirm(plan).filter(|plan| admit_move(core, plan))
 }
 
@@ -75,6 +78,17 @@ fn known_loads(core: &Core) -> Vec<Option<CoreLoad>> {
     };
     let loads = core.migration.balance.loads().iter().enumerate();
     loads.map(|(core, load)| load.filter(|_| is_known(core))).collect()
+}
+
+fn slot_map(core: &Core) -> Map {
+    let mut owners = vec![None; SLOT_COUNT];
+    for (id, index) in core.mesh.node_ids().iter().zip(0..) {
+        let ranges = core.cluster.find_node(*id).map(|node| node.slots.ranges());
+        for (first, last) in ranges.unwrap_or_default() {
+            owners[first.index()..=last.index()].fill(Some(index));
+        }
+    }
+    Map(owners)
 }
 
 /// The slots of this core, each with its cost in microseconds of CPU time per second.
