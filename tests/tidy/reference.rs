@@ -32,6 +32,7 @@ from Redis and Valkey, and [ingress.md](ingress.md) describes commands with keys
 | all cores | It runs on every core, and the results are merged. |
 | whole process | It runs once and applies to all cores. |
 | slot's core | It runs on the core that owns the first slot in its arguments. |
+| each slot | It runs once for each slot of its keys, on the core of that slot. |
 | by subcommand | It depends on the subcommand. |
 | own port | It acts on one node. Send it to that core's own port. |
 ";
@@ -104,6 +105,7 @@ fn on_ingress(cross_core: CrossCore) -> &'static str {
         CrossCore::Exclusive => "whole process",
         CrossCore::SlotOwner(_) => "slot's core",
         CrossCore::BySubcommand => "by subcommand",
+        CrossCore::EachSlot => "each slot",
         CrossCore::OwnPort => "own port",
     }
 }

@@ -8,6 +8,7 @@ mod databases;
 mod health;
 mod import;
 mod introspection;
+mod migrate;
 mod open_slots;
 mod order;
 mod permissions;

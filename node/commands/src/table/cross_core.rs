@@ -12,6 +12,8 @@ pub enum CrossCore {
     Local,
     /// It acts on a single node, and is meant for the port of that core.
     OwnPort,
+    /// MIGRATE: it runs once for each slot of its keys, and not at one moment.
+    EachSlot,
     /// It treats each key alike, so each core runs it on its own keys.
     Split(Split),
     /// It runs on one core, to which the others lend their keys.

@@ -133,7 +133,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "2.6.0",
         summary: "Sends keys to another server and deletes them here.",
         tips: &["nondeterministic_output"],
-        cross_core: CrossCore::OwnPort,
+        cross_core: CrossCore::EachSlot,
         run: Run::Server(ServerCommand::Migrate),
         ..ROW
     },

@@ -22,6 +22,8 @@ pub enum ReplyMerge {
     Sum,
     /// `+OK` if all parts succeed.
     Ok,
+    /// `+OK` if any part is, else the status of the others.
+    AnyOk,
     /// Arrays are concatenated in any order, up to this number of elements.
     Join(usize),
     /// One of the parts that are not null, chosen by this random number.
@@ -96,6 +98,8 @@ impl PartialReply {
         match self.merge {
             ReplyMerge::Sum => self.sum += parsed().map(integer).sum::<i64>(),
             ReplyMerge::Ok => {}
+            ReplyMerge::AnyOk if self.joined == b"+OK\r\n" => {}
+            ReplyMerge::AnyOk => self.joined = part.to_vec(),
             ReplyMerge::Join(most) => self.join(part, most),
             ReplyMerge::Min | ReplyMerge::Max => {
                 parsed().filter(|part| !part.is_null()).for_each(|part| self.add_extreme(part))
@@ -159,6 +163,7 @@ impl PartialReply {
         match self.merge {
             ReplyMerge::Sum => reply.integer(self.sum),
             ReplyMerge::Ok => reply.ok(),
+            ReplyMerge::AnyOk => reply.raw(&self.joined),
             ReplyMerge::Join(_) => {
                 reply.array(self.elements);
                 reply.raw(&self.joined);

@@ -25,7 +25,7 @@ use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
 use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, send_to_all};
-use crate::ingress::{answers, count_call};
+use crate::ingress::{answers, count_call, each_slot};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -40,12 +40,15 @@ pub(super) enum Plan {
     Report,
     /// It runs on the owner of the slot whose number is the argument at this index.
     SlotOwner(usize),
+    /// It runs once for each slot of its keys.
+    EachSlot,
 }
 
 /// How a call reaches the cores; `None` if it needs only that of its client.
 #[inline]
 pub(super) fn plan_of(env: &Env, command: CommandRef, args: &Args<'_>) -> Option<Plan> {
     match command.cross_core {
+        CrossCore::EachSlot => Some(Plan::EachSlot),
         _ if env.process().core_count() == 1 => None,
         CrossCore::AllCores(merge, _) => Some(Plan::Parts(reply_merge(merge, env.config(), args))),
         CrossCore::ReportOrReset if is_log_reset(args) => Some(Plan::Parts(ReplyMerge::Ok)),
@@ -105,6 +108,7 @@ pub(super) fn run_on_process(
     match plan {
         Plan::Report => outcome = collect_reports(core, client, command, args),
         Plan::SlotOwner(index) => run_at_slot_owner(core, args.get(index), client, command, args),
+        Plan::EachSlot => outcome = each_slot::send_parts(core, client, command, args),
         Plan::Parts(merge) => gather_parts(core, client, command, args, merge),
     }
     count_call(core, command, args, start, outcome.is_err());

@@ -23,7 +23,7 @@ use crate::tracking::Tracking;
 /// Arguments of this many bytes are moved to a sibling, not copied.
 pub(super) const LARGE_REQUEST: usize = 256 * 1024;
 
-/// The ingress does not forward commands that act on a single core, such as MIGRATE.
+/// The ingress does not forward commands that act on a single core.
 const NOT_FORWARDED: Error = Error::new(
     "ERR this command runs only on the port of the core that owns the key's slot, not on the ingress port",
 );
@@ -89,10 +89,7 @@ pub fn forward(
         }
         client.set_ahead(core.ingress.outbox.add(core_index, &header, command, args));
     } else if core_index == header.session.core {
-        let mut frames = Vec::new();
-        frame::write_request(&mut frames, &header, args);
-        core.postponed.push_frames(header.session, &frames);
-        core.postponed.retry();
+        run_here_later(core, &header, args);
         // The next command for this slot would run at once.
         client.set_ahead(Ahead::Unordered);
     } else if is_large && confined.is_none() {
@@ -102,6 +99,14 @@ pub fn forward(
         send_request(core, &header, args, core_index);
     }
     Ok(())
+}
+
+/// Has this core run a request of its own client as if a sibling had sent it.
+pub(super) fn run_here_later(core: &mut Core, header: &Header, args: &Args<'_>) {
+    let mut frames = Vec::new();
+    frame::write_request(&mut frames, header, args);
+    core.postponed.push_frames(header.session, &frames);
+    core.postponed.retry();
 }
 
 impl Ingress {

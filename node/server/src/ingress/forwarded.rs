@@ -255,7 +255,9 @@ fn admit_frame(
     let demand = Demand { may_wait, ..Demand::request(command, flags) };
     // Reads wait too: the new owner may already take writes.
     let is_migrating = core.migration.holds_writes_in(header.slot)
-        || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined;
+        || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined
+        // The parts of a MIGRATE take turns, or each would open a connection.
+        || command.cross_core == table::CrossCore::EachSlot && core.migration.holds_writes();
     admission::check_owner(core, demand, is_migrating).map(|()| None)
 }
 

@@ -18,6 +18,7 @@
 
 mod answers;
 mod cross_core;
+mod each_slot;
 mod fan_out;
 pub mod follow;
 mod forward;

@@ -115,7 +115,7 @@ pub(super) fn path_of(
     let ends_at_once = match (command.cross_core, keys) {
         (CrossCore::Owner, KeySlots::In(_)) => true,
         (CrossCore::Owner | CrossCore::OwnPort, _) => false,
-        (CrossCore::Watch, _) | (_, KeySlots::Across) => return Path::AnyCore,
+        (CrossCore::Watch | CrossCore::EachSlot, _) | (_, KeySlots::Across) => return Path::AnyCore,
         (CrossCore::Script, KeySlots::In(slot)) => {
             match core.scripting.keys_of(core.env.config(), command, args) {
                 _ if core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes => false,

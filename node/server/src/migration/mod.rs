@@ -40,7 +40,9 @@ pub use self::barrier::{barrier_returned, forward_barrier, slots_moved};
 pub use self::handover::{
     Handover, collect_moving_slots, hand_over, handover_taken, take_arrived_slots, take_handover,
 };
-pub use self::migrate::{await_other_holder, close_replaced_senders, note_listed_keys, report_keys};
+pub use self::migrate::{
+    MigrateArgs, await_other_holder, close_replaced_senders, note_listed_keys, report_keys,
+};
 use crate::client::pause::MAY_WRITE;
 use crate::migration::atomic::{Exports, Imports};
 use crate::migration::balance::Balance;

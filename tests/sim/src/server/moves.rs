@@ -78,8 +78,23 @@ pub async fn move_slots(world: &'static World, step: Step, dice: &mut Dice) -> O
             world.order(node, "CLUSTER CANCELSLOTMIGRATIONS").await;
         });
     }
+    if slot % 4 == 0 {
+        kernel::spawn(migrate_in_vain(world, source.node.machine, slot));
+    }
     migrate_slots(world, &[range], source.node, &target).await;
     Some(())
+}
+
+/// Sends the ingress a MIGRATE of a record in `slot` to a closed port. It must end, and the keys must stay.
+async fn migrate_in_vain(world: &'static World, machine: usize, slot: u16) -> Option<()> {
+    let (database, keys) = {
+        let books = world.books.borrow();
+        let record = books.records.iter().find(|record| record.slots.contains(&slot))?;
+        (record.database, record.keys.clone())
+    };
+    let migrate = Command::from(format!("MIGRATE {} 1  0 10 KEYS", address(machine)));
+    let mut connection = Connection::open(world, Node::ingress(machine), database).await?;
+    connection.call(keys.into_iter().fold(migrate, Command::with)).await.map(drop)
 }
 
 /// Moves the undeclared key of a script that has begun on another core, if possible to a third one.

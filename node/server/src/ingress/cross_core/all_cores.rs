@@ -78,7 +78,7 @@ pub fn run_server_command(
     let reaches_siblings =
         coordinator.is_open() && coordinator.has_lock() && !command.has_rule(table::LOCAL_IN_TRANSACTION);
     let merge = match reaches_siblings.then(|| plan_of(&core.env, command, args)).flatten() {
-        None => {
+        None | Some(Plan::EachSlot) => {
             return run_call(
                 core,
                 &mut Call { client, kind, command, args, may_block: context.may_block, part: None },

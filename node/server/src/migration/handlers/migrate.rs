@@ -5,6 +5,7 @@ use commands::{CommandResult, Error};
 use crate::client::call::Call;
 use crate::core::Core;
 use crate::migration::migrate::{MigrateArgs, begin_migrate, extra_keys};
+use crate::route::{TRY_AGAIN, migrates_to_sibling};
 use crate::writes;
 
 const MOVING: Error = Error::new("ERR The slot is being migrated as a whole");
@@ -18,7 +19,17 @@ const IN_TRANSACTION: Error =
 /// MIGRATE host port key|"" db timeout [COPY] [REPLACE] [AUTH password | AUTH2 user password] [KEYS key ...]
 pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let mut args = MigrateArgs::read(call.args)?;
-    let (session, db) = (call.client.session(), call.client.db());
+    let mut context = core.exec_context(call.client);
+    if let Some((session, reply_seq)) = call.part {
+        (context.session, context.reply_seq) = (session, Some(reply_seq));
+        // Some of the keys may be on the other core.
+        if !core.cluster.serves(args.slot) || migrates_to_sibling(&core.cluster, args.slot) {
+            return Err(TRY_AGAIN);
+        }
+    } else if call.client.is_ingress() {
+        return Err(IN_TRANSACTION);
+    }
+    let (session, db) = (context.session, context.db);
     // Resharding tools get further keys of the slot moved along. The client did not name these keys, so it must have
     // permission for all keys.
     let extra = match call.client.may_run_everything() {
@@ -38,11 +49,12 @@ pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if core.node.cannot_save() && core.cluster.migrating_to(slot).is_some() {
         return Err(NOT_SAVED);
     }
-    if !call.may_block || core.propagation.in_batch() {
+    if !call.may_block && call.part.is_none() || core.propagation.in_batch() {
         return Err(IN_TRANSACTION);
     }
-    let (context, proto) = (core.exec_context(call.client), call.client.proto());
-    begin_migrate(core, args, extra, context, proto);
-    call.client.block();
+    begin_migrate(core, args, extra, context, call.client.proto());
+    if call.part.is_none() {
+        call.client.block();
+    }
     Ok(())
 }
