@@ -49,6 +49,8 @@ impl Average {
 struct Cost {
     /// The counters at the last measurement: microseconds and requests.
     seen: (u64, u64),
+    /// The run time of a request at the last measurement that had any, in microseconds.
+    request_us: f32,
     /// The average since this core owns the slot.
     average: Average,
 }
@@ -170,8 +172,13 @@ impl Balance {
             *cost = Cost::default();
             return Average::default();
         }
-        let (us, requests) = (increase(spent.cpu_us, cost.seen.0), increase(spent.requests, cost.seen.1));
+        let (mut us, requests) = (increase(spent.cpu_us, cost.seen.0), increase(spent.requests, cost.seen.1));
         cost.seen = (spent.cpu_us, spent.requests);
+        if requests > 0.0 {
+            // Run times include any stall of the thread. So a slot must be slow twice in a row to count as slow.
+            let before_us = std::mem::replace(&mut cost.request_us, us / requests);
+            us = us.min(2.0 * (before_us + REQUEST_US) * requests);
+        }
         cost.average.take(us + requests * REQUEST_US);
         cost.average
     }
@@ -196,6 +203,16 @@ mod tests {
         }
         assert!(measure(3500, true) < 100.0, "what was long ago is forgotten");
         assert!(measure(10, true) < 100.0, "counters may be set back");
+    }
+
+    #[test]
+    fn one_stall_does_not_make_a_slot_hot() {
+        let (mut balance, mut spent) = (Balance::default(), SlotCost::default());
+        let costs = [100, 100, 90_000, 90_000].map(|us| {
+            (spent.cpu_us, spent.requests) = (spent.cpu_us + us, spent.requests + 100);
+            balance.measure_slot(Slot::ZERO, spent, true).cost
+        });
+        assert!(costs[2] < 1000.0 && costs[3] > 30_000.0, "{costs:?}");
     }
 
     #[test]
