@@ -86,3 +86,27 @@ fn touch_counts_after_client_no_touch() {
         expect(&mut server.client(), &lines, ":6");
     }
 }
+
+#[test]
+fn hotkeys_starts_within_a_transaction_and_shows_in_info() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    expect(&mut client, "MULTI;HOTKEYS START METRICS 1 NET;EXEC;SET {a}hot 1;SET {b}hot 1", "+OK");
+    assert_eq!(client.info("hotkeys-tracking-active"), "1");
+    let report = client.line("HOTKEYS GET").to_string();
+    assert!(report.contains("{a}hot") && report.contains("{b}hot"), "{report}");
+    expect(&mut client, "HOTKEYS STOP;MULTI;HOTKEYS START METRICS 1 NET;HOTKEYS STOP;EXEC;PING", "+PONG");
+    (0..2).for_each(|core| assert_eq!(server.core(core).info("hotkeys-tracking-active"), "0"));
+    expect(&mut client, "HOTKEYS RESET", "+OK");
+    assert!(!client.line("INFO").text().contains("Hotkeys"));
+}
+
+#[test]
+fn an_id_that_no_client_can_have_is_an_error_only_for_client_kill() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    let Value::Integer(id) = client.line("CLIENT ID") else { panic!("no ID") };
+    assert!(client.line(&format!("CLIENT LIST ID {id} 0")).text().starts_with(&format!("id={id} ")));
+    assert_eq!(client.line("CLIENT LIST ID 0").text(), "");
+    expect(&mut client, "CLIENT KILL ID 0", "-ERR client-id");
+}

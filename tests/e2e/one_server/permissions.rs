@@ -154,3 +154,12 @@ fn scores_do_not_tell_the_words_of_other_users() {
     );
     assert_eq!(ask(client, "FT.SEARCH i cat WITHSCORES"), ask(client, "FT.SEARCH i dog WITHSCORES"));
 }
+
+#[test]
+fn an_exec_without_permission_ends_its_transaction() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    expect(&mut client, "ACL SETUSER app on nopass ~* +@all -exec;AUTH app any", "+OK");
+    expect(&mut client, "MULTI;SET a 1;EXEC", "-EXECABORT Transaction discarded because of: NOPERM");
+    expect(&mut client, "EXISTS a", ":0");
+}

@@ -19,6 +19,7 @@ fn a_replica_reads_and_refuses_writes() {
     assert!(client.line("FLUSHALL").text().starts_with("READONLY You can't write"));
     assert!(client.line("REPLICAOF NO ONE").text().contains("not allowed in cluster mode"));
     assert!(client.line("WAIT 1 0").text().starts_with("ERR WAIT cannot be used with replica"));
+    assert!(client.line("CONFIG GET slaveof").to_string().contains(&format!("127.0.0.1 {}", master.port)));
     let Value::Array(role) = client.line("ROLE") else { panic!("ROLE is an array") };
     assert_eq!((role[0].text().as_str(), role[3].text().as_str()), ("slave", "connected"));
     let Value::Array(role) = Client::connect(master.port).line("ROLE") else { panic!("ROLE is an array") };

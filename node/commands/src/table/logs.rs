@@ -143,7 +143,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Tracks which keys cost most time or bytes.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        cross_core: CrossCore::Report(LOCAL_IN_TRANSACTION),
+        cross_core: CrossCore::Report(0),
         run: Run::Server(ServerCommand::HotkeysStart),
         ..ROW
     },

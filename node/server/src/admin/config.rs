@@ -39,6 +39,13 @@ pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
             *value = core.env.config().general.cluster_databases.to_string();
         }
     }
+    let master = core.cluster.myself().master.and_then(|master| core.cluster.node(master));
+    if let Some(master) = master.filter(|_| !call.client.is_ingress()) {
+        let port = master.main_port(core.cluster.config().tls_cluster);
+        for (_, value) in directives.iter_mut().filter(|(name, _)| name == "replicaof" || name == "slaveof") {
+            *value = format!("{} {port}", master.address.ip);
+        }
+    }
     if core.env.is_standalone_for(call.client.is_ingress()) {
         directives.iter_mut().for_each(|(name, value)| show_as_standalone(core.env.config(), name, value));
     }

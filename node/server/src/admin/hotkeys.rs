@@ -59,7 +59,7 @@ pub fn start(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// Starts tracking on this core, or on all cores of the process. If it is refused, no core starts.
 pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> CommandResult {
-    let Core { env, telemetry, mesh, cluster, .. } = core;
+    let Core { env, mesh, cluster, .. } = core;
     let options = parse(args)?;
     let foreign =
         options.slots.iter().flat_map(SlotSet::iter).find(|slot| !serves(cluster, *slot, of_process));
@@ -71,10 +71,13 @@ pub fn start_tracking(core: &mut Core, args: &Args<'_>, of_process: bool) -> Com
     if !env.process().claim_tracking(cores) {
         return Err(STARTED);
     }
-    if of_process {
+    if of_process && core.coordinator.is_open() {
+        // A message would arrive after the rest of the transaction.
+        core.on_cores(&core.sibling_cores(), |core| core.telemetry.start_hot_keys(options.clone()));
+    } else if of_process {
         mesh.send_to_all_in_order(|| Message::StartHotkeys(Box::new(options.clone())));
     }
-    telemetry.start_hot_keys(options);
+    core.telemetry.start_hot_keys(options);
     Ok(())
 }
 

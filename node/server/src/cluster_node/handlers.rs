@@ -382,20 +382,18 @@ pub fn shards(core: &Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 fn shard_node(reply: &mut Reply, node: &cluster::ShardNode) {
-    let at = reply.defer();
-    let mut fields = 0;
-    let mut text = |reply: &mut Reply, name: &str, value: &str| {
+    let optional =
+        [node.port.is_some(), node.tls_port.is_some(), node.hostname.is_some(), node.zone.is_some()];
+    reply.map(6 + optional.into_iter().filter(|is_there| *is_there).count());
+    let text = |reply: &mut Reply, name: &str, value: &str| {
         reply.bulk(name.as_bytes());
         reply.bulk(value.as_bytes());
-        fields += 1;
     };
     text(reply, "id", node.id.as_str());
-    let mut ports = 0;
     for (name, port) in [("port", node.port), ("tls-port", node.tls_port)] {
         if let Some(port) = port {
             reply.bulk(name.as_bytes());
             reply.integer(i64::from(port));
-            ports += 1;
         }
     }
     text(reply, "ip", &node.ip);
@@ -410,7 +408,6 @@ fn shard_node(reply: &mut Reply, node: &cluster::ShardNode) {
     if let Some(zone) = &node.zone {
         text(reply, "availability-zone", zone);
     }
-    reply.set_map(at, fields + ports + 1);
 }
 
 /// CLUSTER LINKS

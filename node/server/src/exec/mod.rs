@@ -128,8 +128,13 @@ impl Core {
             return reject_unknown(&mut self.telemetry, client, args);
         };
         client.set_last_command(Some(command));
-        check_client(self, client, command, args)
-            .or_else(|error| self.telemetry.reject_command(command, error))?;
+        if let Err(mut error) = check_client(self, client, command, args) {
+            if is_exec(command) {
+                multi::handlers::drop_transaction(self, client);
+                error = exec_abort_for(&error);
+            }
+            return self.telemetry.reject_command(command, error);
+        }
         if client.is_importing() {
             // The keys would be logged with the script, and be lost with it after the source has deleted them.
             if self.scripting.is_busy() {

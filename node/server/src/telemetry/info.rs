@@ -180,6 +180,12 @@ impl Telemetry {
         self.hotkeys.is_on()
     }
 
+    /// Section Hotkeys, which exists from HOTKEYS START until RESET.
+    pub fn hot_key_lines(&self) -> Vec<(String, String)> {
+        let line = || ("hotkeys-tracking-active".into(), u8::from(self.hotkeys.is_on()).to_string());
+        Vec::from_iter(self.hotkeys.has_session().then(line))
+    }
+
     /// One counter of each command that was called.
     pub fn command_samples(&self, count: impl Fn(&CommandStats) -> u64) -> Samples {
         let counted = self.stats.by_command();

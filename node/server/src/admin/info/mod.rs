@@ -45,6 +45,7 @@ pub enum Section {
     Stats,
     Replication,
     Cpu,
+    Hotkeys,
     Modules,
     Commandstats,
     Errorstats,
@@ -78,6 +79,7 @@ const SECTIONS: &[(Section, &str, ShownWhen)] = &[
     (Section::Stats, "Stats", ShownWhen::ByDefault),
     (Section::Replication, "Replication", ShownWhen::ByDefault),
     (Section::Cpu, "CPU", ShownWhen::ByDefault),
+    (Section::Hotkeys, "Hotkeys", ShownWhen::ByDefault),
     (Section::Modules, "Modules", ShownWhen::ByDefault),
     (Section::Commandstats, "Commandstats", ShownWhen::WithAll),
     (Section::Errorstats, "Errorstats", ShownWhen::ByDefault),
@@ -188,6 +190,7 @@ impl Section {
                 );
             }
             Section::Cpu => core.telemetry.add_cpu(&mut fields),
+            Section::Hotkeys => return vec![Part::Lines(core.telemetry.hot_key_lines())],
             Section::Modules => {}
             Section::Commandstats => return vec![Part::Commands(core.telemetry.commands())],
             Section::Errorstats => return vec![Part::Errors(core.telemetry.errors())],
@@ -282,11 +285,11 @@ mod tests {
 
     #[test]
     fn sections_by_name() {
-        let usual = "Server Clients Memory Persistence Stats Replication CPU Modules Errorstats Cluster Group Keyspace";
+        let usual = "Server Clients Memory Persistence Stats Replication CPU Hotkeys Modules Errorstats Cluster Group Keyspace";
         assert_eq!(asked("info"), usual);
         assert_eq!(asked("info default"), usual);
         assert_eq!(asked("info cpu nosuch KEYSPACE"), "CPU Keyspace");
-        assert_eq!(asked("info commandstats default").split(' ').count(), 13);
+        assert_eq!(asked("info commandstats default").split(' ').count(), 14);
         assert_eq!(asked("info all"), asked("INFO Everything"));
         assert_eq!(asked("info all").split(' ').count(), SECTIONS.len() - 1);
         assert_eq!(asked("info debug"), "Debug");

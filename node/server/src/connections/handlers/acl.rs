@@ -23,9 +23,9 @@ const BAD_USER_NAME: Error = Error::new("ERR Usernames can't contain spaces or n
 const DEFAULT_STAYS: Error = Error::new("ERR The 'default' user cannot be removed");
 
 const NO_FILE: Error = Error::new(
-    "ERR This instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
-     command and then issue a CONFIG REWRITE (assuming you have a configuration file set) in order to store users \
-     in the configuration.",
+    "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER \
+     command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store \
+     users in the Redis configuration.",
 );
 
 const NOT_SAVED: Error = Error::new(

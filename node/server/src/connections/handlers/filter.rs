@@ -41,7 +41,7 @@ impl<'a> Filter<'a> {
                 }
                 "id" => {
                     let ids: Vec<i64> = args[at - 1..].iter().map_while(|id| parse_integer(id)).collect();
-                    if ids.iter().min().is_none_or(|id| *id < 1) {
+                    if ids.iter().min().is_none_or(|id| *id < 1 && !args.is(1, "list")) {
                         return Err(Error::new(if args.is(1, "list") {
                             "ERR Invalid client ID"
                         } else {

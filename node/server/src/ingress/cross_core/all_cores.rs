@@ -6,6 +6,7 @@ use commands::table::{self, CommandRef, Merge, ServerCommand};
 use commands::{Args, CommandResult};
 use resp::Reply;
 
+use crate::admin::hotkeys::start_tracking;
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::call::Call;
 use crate::client::connection::Client;
@@ -99,6 +100,9 @@ fn report_of_all_cores(
     command: ServerCommand,
     args: &Args<'_>,
 ) -> CommandResult {
+    if command == ServerCommand::HotkeysStart {
+        start_tracking(core, args, true)?;
+    }
     let (db, words): (_, &[&[u8]]) = (client.db(), args);
     let collect = |core: &Core, client: Option<&Client>| {
         CoreReport::collect(

@@ -99,6 +99,11 @@ impl Hotkeys {
         self.is_on
     }
 
+    /// Whether there is a session, running or stopped.
+    pub fn has_session(&self) -> bool {
+        self.session.is_some()
+    }
+
     /// Starts a session. `net_bytes` is the core's network traffic so far.
     pub fn start(&mut self, options: TrackingOptions, net_bytes: u64) {
         let session = Session {
