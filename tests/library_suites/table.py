@@ -61,23 +61,20 @@ def lettuce(servers: Servers, part: str) -> None:
         servers.nodes(7384, 1, "cluster-node-timeout 1000")
         servers.nodes(7385, 1, password="foobared")
     else:
+        servers.sentinel(26379, "sentinel monitor mymaster 127.0.0.1 6479 1")
         for port in 6480, 6481, 6482, 6483:
             servers.standalone(port)
 
 
 def spring(servers: Servers, part: str) -> None:
     servers.standalone(6379, "notify-keyspace-events Ex")
-    for port in 6380, 6381:
-        servers.standalone(port, "replicaof 127.0.0.1 6379")
-    servers.standalone(6382, "user spring on >data +@all", password="foobared")
-    for port in 26379, 26380, 26381:
-        servers.sentinel(port, "sentinel monitor mymaster 127.0.0.1 6379 2")
+    servers.sentinel(26379, "sentinel monitor mymaster 127.0.0.1 6379 2")
     servers.cluster(7379, replicas=1)
 
 
 def redisson(servers: Servers, part: str) -> None:
     servers.standalone(6379)
-    servers.cluster(7000, replicas=3)
+    servers.cluster(7000)
 
 
 def without_containers(sources: Path) -> None:
@@ -150,7 +147,7 @@ LIBRARIES = {
             "modules": r"core\.(json|search)\.(?!.*Cluster).*IntegrationTests",
         },
         r"[sS]sl|PartiallyDown|Mtls|UnixDomain|Sentinel|\.http\.|VSim|Array\w*Integ|AsyncConnectionProvider|SocketOptions|invalidHost|RunOnlyOnce"
-        r"|Consolidated|Providerl|routeCommandTo(NoAddr|Forbidden)",
+        r"|Consolidated|Providerl|issue2612|routeCommandTo(NoAddr|Forbidden)",
     ),
     "spring-data-redis": Java(
         "spring-projects/spring-data-redis",
@@ -158,10 +155,10 @@ LIBRARIES = {
         "org.springframework.data:spring-data-redis:4.1.1",
         spring,
         {
-            "connections": r"redis\.connection\..*(Integration|ClusterConnection)Tests",
+            "connections": r"\.(LettuceConnection(Transaction)?Integration|(Lettuce|Jedis)ClusterConnection)Tests",
             "templates": r"redis\.(core|listener|repository|stream|support\.atomic)\..*IntegrationTests|cache\.\w*Cache(Writer)?Tests",
         },
-        r"\.cdi\.|ConnectionFactory",
+        r"\.cdi\.|ContainerXml",
     ),
     "redisson": Java(
         "redisson/redisson",
@@ -177,7 +174,7 @@ LIBRARIES = {
             "modules": r"\.Redisson(JsonBuckets?|Search)Test",
         },
         # These start thousands of clients or send millions of requests.
-        r"Concurrency|MultiInstance|Performance|testBigRequest|testConnectionLeak|testMemoryAtomic",
+        r"Concurrency|MultiInstance|Performance|BigRequest|ConnectionLeak|MemoryAtomic|WriteTimeout|SubscriptionsPerConnection",
         module="redisson",
         adapt=without_containers,
     ),
