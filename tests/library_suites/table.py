@@ -74,7 +74,7 @@ def spring(servers: Servers, part: str) -> None:
 
 def redisson(servers: Servers, part: str) -> None:
     servers.standalone(6379)
-    servers.cluster(7000)
+    servers.cluster(7000, replicas=3)
 
 
 def without_containers(sources: Path) -> None:
