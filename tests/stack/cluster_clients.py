@@ -61,9 +61,10 @@ class NodeRedis:
         assert self.ask("search") == "200 js:100,js:101 44850"
 
 
-def search_after_failover(client):
+def succeeds(step):
+    """A client may still choose a node of the killed process."""
     try:
-        client.search()
+        step()
         return True
     except AssertionError:
         raise
@@ -103,9 +104,8 @@ def main(given, stack):
         servers.until(lambda: (info := node.info())["role"] == "slave" or info["slave0"]["offset"] == info["master_repl_offset"])
     os.kill(machines[0].pid, signal.SIGKILL)
     for client in clients:
-        servers.until(lambda: search_after_failover(client))
-        client.create()
-        client.search()
+        for step in client.search, client.create, client.search:
+            servers.until(lambda: succeeds(step))
         print(f"kill: {type(client).__name__} searches, and creates its index again")
 
 
