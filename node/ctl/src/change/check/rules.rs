@@ -203,7 +203,9 @@ fn search(it: &Situation) -> Vec<Finding> {
         };
         (!indexes.is_empty()).then(|| risk(format!("{} {what}: {}.", process.name, some_of(&indexes)), way))
     };
-    it.processes.iter().filter_map(describe).collect()
+    let is_split = it.former_whole().is_some() && it.whole().is_none() && !it.check.usage.indexes.is_empty();
+    let limit = "Searches will cover all machines, but will no longer work within transactions and scripts.";
+    it.processes.iter().filter_map(describe).chain(is_split.then(|| Warning(limit.to_owned()))).collect()
 }
 
 fn memory(it: &Situation) -> Vec<Finding> {
