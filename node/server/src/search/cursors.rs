@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ::acl::User;
-use ::search::{Definition, PackedRows, Paging, shown};
+use ::search::{Definition, PackedRows, Paging, Results, shown};
 use base::NodeId;
 use commands::table::CommandRef;
 use commands::{Args, CommandResult, Error};
@@ -21,7 +21,7 @@ use crate::client::call::Call;
 use crate::core::Core;
 use crate::process::random_u64;
 use crate::search::access;
-use crate::search::query::{gather, gather_call};
+use crate::search::query::{Finish, gather, gather_call};
 
 /// The most cursors of one user on one index, and of the process.
 const OF_USER_MAX: usize = 128;
@@ -161,26 +161,45 @@ fn tag_of(node: NodeId) -> u64 {
 /// FT.AGGREGATE
 pub fn aggregate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (user, command, name) = (call.client.user().clone(), call.command, call.args[1].to_vec());
-    let (mut packed, mut bytes, mut first) = (PackedRows::default(), 0, None);
-    gather_call(core, call, move |core, results, reply, goes_on| {
-        let results = &mut results[0];
+    let packing = Packing { user, command, name, packed: PackedRows::default(), bytes: 0, first: None };
+    gather_call(core, call, Finish::Aggregate(Box::new(packing)))
+}
+
+/// The end of FT.AGGREGATE. With WITHCURSOR, it packs the rows and writes the first page.
+pub(super) struct Packing {
+    user: Arc<User>,
+    command: CommandRef,
+    name: Vec<u8>,
+    packed: PackedRows,
+    bytes: isize,
+    first: Option<Page>,
+}
+
+impl Packing {
+    pub(super) fn write(
+        &mut self,
+        core: &mut Core,
+        results: &mut Results,
+        reply: &mut Reply,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, Error> {
         let Some(paging) = results.paging else { return Ok(results.write(reply, goes_on)) };
-        while let Some(block) = packed.pack(results) {
-            bytes += allocator::bytes_of(block);
+        while let Some(block) = self.packed.pack(results) {
+            self.bytes += allocator::bytes_of(block);
             if !goes_on() {
                 return Ok(false);
             }
         }
-        let page = match &mut first {
+        let page = match &mut self.first {
             Some(page) => page,
             none => {
-                let rows = Kept::new(core, std::mem::take(&mut packed), bytes);
-                let reader = Reader::new(&user, command, &name, &results.definition);
+                let rows = Kept::new(core, std::mem::take(&mut self.packed), self.bytes);
+                let reader = Reader::new(&self.user, self.command, &self.name, &results.definition);
                 none.insert(open(core, rows, paging, &results.definition, &reader)?)
             }
         };
         Ok(page.write(reply, goes_on))
-    })
+    }
 }
 
 /// Returns the first page, and keeps a cursor if there are more.
@@ -265,9 +284,33 @@ pub fn cursor(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     redirect(core, call, id)?;
     let (user, command, words) =
         (call.client.user().clone(), call.command, [1, 2].map(|at| args[at].to_vec()));
-    let take = move |core: &Core| {
+    let reading = Reading { user, command, words, id, count, deletes, page: None };
+    if deletes {
+        return reading
+            .take(core)
+            .map(|_| call.client.reply_mut().ok())
+            .ok_or(Error::new("Cursor does not exist"));
+    }
+    // The rows are taken only when nothing can refuse the command any more.
+    gather(core, call, Vec::new(), Finish::ReadCursor(Box::new(reading)))
+}
+
+/// A call of FT.CURSOR, and its page once that is taken.
+pub(super) struct Reading {
+    user: Arc<User>,
+    command: CommandRef,
+    words: [Vec<u8>; 2],
+    id: u64,
+    count: usize,
+    deletes: bool,
+    page: Option<Page>,
+}
+
+impl Reading {
+    fn take(&self, core: &Core) -> Option<Page> {
+        let Reading { ref user, command, ref words, id, count, deletes, .. } = *self;
         let (index, now_ms) = (core.data.indexes().get(&words[1])?.definition(), core.env.bus_now());
-        let reader = Reader::new(&user, command, &words[0], index);
+        let reader = Reader::new(user, command, &words[0], index);
         core.shared.cursors.with(|table| {
             let cursor =
                 table.by_id.get_mut(&id).filter(|it| it.is_open(now_ms) && it.is_for(&reader, index))?;
@@ -283,16 +326,17 @@ pub fn cursor(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             }
             Some(Page(rows, first..end, if is_last { 0 } else { id }))
         })
-    };
-    if deletes {
-        return take(core).map(|_| call.client.reply_mut().ok()).ok_or(Error::new("Cursor does not exist"));
     }
-    // The rows are taken only when nothing can refuse the command any more.
-    let mut page = None;
-    gather(core, call, Vec::new(), move |core, _, reply, goes_on| {
-        page = page.take().or_else(|| take(core));
-        Ok(page.as_mut().ok_or(Error::new("Cursor not found"))?.write(reply, goes_on))
-    })
+
+    pub(super) fn write(
+        &mut self,
+        core: &Core,
+        reply: &mut Reply,
+        goes_on: &mut dyn FnMut() -> bool,
+    ) -> Result<bool, Error> {
+        self.page = self.page.take().or_else(|| self.take(core));
+        Ok(self.page.as_mut().ok_or(Error::new("Cursor not found"))?.write(reply, goes_on))
+    }
 }
 
 /// Sends a cluster client to the process that has a cursor. redis-py, for one, asks the node of its last aggregation, which
@@ -315,12 +359,14 @@ fn redirect(core: &Core, call: &Call<'_>, id: u64) -> CommandResult {
 
 /// FT.INFO. It counts the cursors of this process.
 pub fn describe(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    gather_call(core, call, |core, results, reply, goes_on| {
-        let name = results[0].definition.name();
-        let (all, own) = core.shared.cursors.with(|table| {
-            (table.by_id.len(), table.by_id.values().filter(|it| it.index.name() == name).count())
-        });
-        results[0].cursor_stats = [all, all, OF_USER_MAX, own];
-        Ok(results[0].write(reply, goes_on))
-    })
+    gather_call(core, call, Finish::Describe)
+}
+
+pub(super) fn count(core: &Core, results: &mut Results) {
+    let name = results.definition.name();
+    let (all, own) = core
+        .shared
+        .cursors
+        .with(|table| (table.by_id.len(), table.by_id.values().filter(|it| it.index.name() == name).count()));
+    results.cursor_stats = [all, all, OF_USER_MAX, own];
 }

@@ -14,11 +14,11 @@ use crate::core::Core;
 use crate::definitions::indexes;
 use crate::ingress;
 use crate::scripts::with_internal_client;
-use crate::search::query::gather;
+use crate::search::query::{Finish, gather};
 
 /// FT.DROPINDEX index [DD]
 pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (args, command, context) = (call.args, call.command, core.exec_context(call.client));
+    let (args, command) = (call.args, call.command);
     let deletes = args.len() == 3 && args.is(2, "dd") && !core.data.is_replaying();
     if deletes {
         indexes::conform(core);
@@ -26,13 +26,11 @@ pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if let Some(index) = core.data.indexes().get(args[1]).filter(|_| deletes) {
         indexes::check(core, call)?;
         let name = index.definition().name().to_vec();
-        let commands = vec![vec![command.name.into(), name.clone(), b"DD".to_vec()]];
+        let commands = vec![vec![command.name.into(), name, b"DD".to_vec()]];
         if call.may_block {
-            return gather(core, call, commands, move |core, _, _, _| {
-                drop_later(core, command, &name, context)
-            });
+            return gather(core, call, commands, Finish::DropIndex);
         }
-        gather(core, call, commands, |_, _, _, _| Ok(true))?;
+        gather(core, call, commands, Finish::Nothing)?;
     }
     indexes::define(core, call)
 }
@@ -50,7 +48,7 @@ fn drop_definition(
 }
 
 /// Drops the index as a new request of the blocked client would, and answers it. Returns false if that must wait.
-fn drop_later(
+pub(super) fn drop_later(
     core: &mut Core,
     command: CommandRef,
     name: &[u8],

@@ -20,7 +20,7 @@ use crate::search::attempt::{Attempt, peers, uses_replicas};
 use crate::search::inquiry::{Asker, Inquiry, Terms};
 use crate::search::rounds::Rounds;
 use crate::search::slices::{Exempt, Slice, Status, wake_in};
-use crate::search::{NEEDS_INGRESS, access, lasting};
+use crate::search::{NEEDS_INGRESS, access, cursors, deletion, lasting};
 use crate::telemetry::CommandRun;
 
 /// For how long attempts are repeated after the first has failed, in ms.
@@ -35,18 +35,16 @@ const REPLICA_ATTEMPTS: u64 = 8;
 const CANNOT_WAIT: Error =
     Error::new("ERR a search in a transaction or a script needs all slots on this server");
 
-/// Writes the reply from the results of the commands, as long as its last argument says so. It is called until it returns
-/// true. If it writes nothing, it must answer the client itself.
-pub trait Finish:
-    'static + FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>
-{
-}
-
-impl<
-    F: 'static
-        + FnMut(&mut Core, &mut Vec<Results>, &mut Reply, &mut dyn FnMut() -> bool) -> Result<bool, Error>,
-> Finish for F
-{
+/// What follows when all commands have their results.
+pub(super) enum Finish {
+    Nothing,
+    Write,
+    Describe,
+    Fuse(Box<Fusion>),
+    Aggregate(Box<cursors::Packing>),
+    ReadCursor(Box<cursors::Reading>),
+    /// It answers the client itself.
+    DropIndex,
 }
 
 pub(super) struct Query {
@@ -59,7 +57,7 @@ pub(super) struct Query {
     commands: Vec<Command>,
     /// Those of the commands that have ended.
     results: Vec<Results>,
-    finish: Box<dyn Finish>,
+    finish: Finish,
     reply: Reply,
     exempt: Exempt,
     start: TscInstant,
@@ -79,22 +77,18 @@ struct Retry {
 
 /// FT.SEARCH, FT.TAGVALS
 pub fn search(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    gather_call(core, call, |_, results, reply, goes_on| Ok(results[0].write(reply, goes_on)))
+    gather_call(core, call, Finish::Write)
 }
 
 /// FT.HYBRID
 pub fn hybrid(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let (maxmemory, start) = (core.env.config().limits.maxmemory as usize, TscInstant::now());
-    let (mut fusion, searches) = Fusion::parse(call.args, maxmemory).map_err(|error| Error::text(error.0))?;
-    gather(core, call, searches, move |_, results, reply, goes_on| {
-        fusion
-            .write(results, start.elapsed_ns() as f64 / 1e6, reply, goes_on)
-            .map_err(|error| Error::text(error.0))
-    })
+    let maxmemory = core.env.config().limits.maxmemory as usize;
+    let (fusion, searches) = Fusion::parse(call.args, maxmemory).map_err(|error| Error::text(error.0))?;
+    gather(core, call, searches, Finish::Fuse(Box::new(fusion)))
 }
 
 /// [`gather`] for the command of `call` itself.
-pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: impl Finish) -> CommandResult {
+pub(super) fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: Finish) -> CommandResult {
     // The command may have been renamed.
     let command =
         [call.command.name.as_bytes()].iter().chain(&call.args[1..]).map(|word| word.to_vec()).collect();
@@ -103,11 +97,11 @@ pub fn gather_call(core: &mut Core, call: &mut Call<'_>, finish: impl Finish) ->
 
 /// Runs `commands` on the whole cluster, one after another, with the permissions of `call`. Blocks its client if that takes
 /// longer than a slice.
-pub fn gather(
+pub(super) fn gather(
     core: &mut Core,
     call: &mut Call<'_>,
     commands: Vec<Command>,
-    finish: impl Finish,
+    finish: Finish,
 ) -> CommandResult {
     let context = core.exec_context(call.client);
     let mut query = Box::new(Query {
@@ -118,7 +112,7 @@ pub fn gather(
         accepts_lag: context.origin == Origin::Ingress || call.client.is_readonly() || !call.may_block,
         commands,
         results: Vec::new(),
-        finish: Box::new(finish),
+        finish,
         reply: Reply::new(call.client.proto()),
         exempt: Exempt::default(),
         start: TscInstant::now(),
@@ -210,9 +204,7 @@ impl Query {
             }
         }
         let goes_on = &mut slice.timer();
-        let (is_done, bytes) = allocator::measure_allocation(|| {
-            (self.finish)(core, &mut self.results, &mut self.reply, goes_on)
-        });
+        let (is_done, bytes) = allocator::measure_allocation(|| self.finish(core, goes_on));
         if is_done? {
             return Ok(Status::Ended);
         }
@@ -224,6 +216,25 @@ impl Query {
         }
         wake_in(core, 1);
         Ok(Status::Waits)
+    }
+
+    /// Writes more of the reply, as long as `goes_on` says so. Returns whether that is done.
+    fn finish(&mut self, core: &mut Core, goes_on: &mut dyn FnMut() -> bool) -> Result<bool, Error> {
+        let (results, reply) = (&mut self.results, &mut self.reply);
+        match &mut self.finish {
+            Finish::Nothing => Ok(true),
+            Finish::Write => Ok(results[0].write(reply, goes_on)),
+            Finish::Describe => {
+                cursors::count(core, &mut results[0]);
+                Ok(results[0].write(reply, goes_on))
+            }
+            Finish::Fuse(fusion) => fusion
+                .write(results, self.start.elapsed_ns() as f64 / 1e6, reply, goes_on)
+                .map_err(|error| Error::text(error.0)),
+            Finish::Aggregate(packing) => packing.write(core, &mut results[0], reply, goes_on),
+            Finish::ReadCursor(reading) => reading.write(core, reply, goes_on),
+            Finish::DropIndex => deletion::drop_later(core, self.command, &self.commands[0][1], self.context),
+        }
     }
 
     fn check_timeout(&self, core: &mut Core) -> CommandResult {
