@@ -89,7 +89,7 @@ pub async fn move_slots(world: &'static World, step: Step, dice: &mut Dice) -> O
 async fn migrate_in_vain(world: &'static World, machine: usize, slot: u16) -> Option<()> {
     let (database, keys) = {
         let books = world.books.borrow();
-        let record = books.records.iter().find(|record| record.slots.contains(&slot))?;
+        let record = books.records.iter().rfind(|record| record.slots.contains(&slot))?;
         (record.database, record.keys.clone())
     };
     let migrate = Command::from(format!("MIGRATE {} 1  0 10 KEYS", address(machine)));
