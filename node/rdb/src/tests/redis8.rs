@@ -166,6 +166,7 @@ fn events(file: &[u8], versions: Versions) -> Result<Vec<String>, LoadError> {
                 Event::Sizes(keys, expiring) => format!("{keys} keys, {expiring} expire"),
                 Event::Function(code) => format!("{} bytes of code", code.len()),
                 Event::ModuleData(module) => format!("data of {module}"),
+                Event::Indexes(found) => format!("{} definitions", found.commands.len()),
                 Event::Key(key) => String::from_utf8(key.key).unwrap() + &expiry(key.expire_ms),
                 Event::End => "end".to_owned(),
             });
