@@ -217,10 +217,18 @@ fn only_some_commands_leave_the_core_of_their_slot() {
         })
     };
     let mut core = Core::for_test();
-    for line in ["MGET a b", "SORT a BY w*", "DBSIZE", "WATCH a", "EVAL script 0", "EVAL script 1 a"] {
+    for line in [
+        "MGET a b",
+        "SORT a BY w*",
+        "DBSIZE",
+        "WATCH a",
+        "EVAL script 0",
+        "EVAL script 1 a",
+        "MIGRATE host 1 a 0 0",
+    ] {
         assert!(leaves(&mut core, line), "{line}");
     }
-    for line in ["GET a", "MGET {a}1 {a}2", "SORT a BY nosort", "PING", "MIGRATE host 1 a 0 0"] {
+    for line in ["GET a", "MGET {a}1 {a}2", "SORT a BY nosort", "PING"] {
         assert!(!leaves(&mut core, line), "{line}");
     }
     let mut parallel = Core::for_test_with(|config| {
