@@ -84,7 +84,12 @@ pub(super) struct Selector<'a, 'p> {
 /// The documents that both have, at the cost of the smaller set.
 fn common(one: &RoaringBitmap, other: &RoaringBitmap) -> RoaringBitmap {
     let (few, many) = if one.len() < other.len() { (one, other) } else { (other, one) };
-    if few.len() < 64 { few.iter().filter(|doc| many.contains(*doc)).collect() } else { few & many }
+    match few.len() {
+        // The rarest word of an AND or a phrase meets itself.
+        count if count == many.len() && few == many => few.clone(),
+        ..64 => few.iter().filter(|doc| many.contains(*doc)).collect(),
+        _ => few & many,
+    }
 }
 
 impl<'a> Selector<'a, '_> {

@@ -89,7 +89,9 @@ impl Vectors {
 
     /// The exact vector of a JSON document.
     pub(crate) fn original(&self, doc: DocId) -> Option<Vec<f64>> {
-        self.options.decode(self.originals.as_ref()?.get(self.points.places.of(doc)?))
+        let bytes = self.originals.as_ref()?.get(self.points.places.of(doc)?);
+        base::prefetch::lines(bytes.as_ptr().cast(), bytes.len().div_ceil(64));
+        self.options.decode(bytes)
     }
 
     /// The least and the most that the exact distance of a document can be; `None` if it has no vector.

@@ -59,7 +59,10 @@ fn sum_of(one: &[f64], other: &[f64], term: impl Fn(f64, f64) -> f64) -> f64 {
     let (mut lanes, (one, one_rest), (other, other_rest)) =
         ([0.0; 8], one.as_chunks::<8>(), other.as_chunks::<8>());
     for (one, other) in one.iter().zip(other) {
-        (0..8).for_each(|lane| lanes[lane] += term(one[lane], other[lane]));
+        // `for_each` could not inline a `term` that is compiled for other instructions.
+        for lane in 0..8 {
+            lanes[lane] += term(one[lane], other[lane]);
+        }
     }
     lanes.iter().sum::<f64>()
         + one_rest.iter().zip(other_rest).map(|(one, other)| term(*one, *other)).sum::<f64>()
