@@ -55,7 +55,7 @@ def running(command: list[Any], port: int, data: str | None = None) -> Iterator[
         process = subprocess.Popen([str(word) for word in command + common], stdout=log, stderr=log)
         try:
             while process.poll() is None:
-                with contextlib.suppress(ConnectionRefusedError, Error):
+                with contextlib.suppress(ConnectionError, Error):
                     client = Client(port, timeout=None, decodes=True)
                     client.call("FT._LIST")
                     break
