@@ -54,7 +54,15 @@ fn a_machine_that_joins_or_was_down_gets_all_changes_and_undoes_none() {
         "FT.ALIASUPDATE now kept;FT.DROPINDEX gone;FT.ALTER now SCHEMA ADD b TEXT;CLUSTER SAVECONFIG",
     );
     old.kill();
-    [&mut new, &mut old].into_iter().for_each(|machine| machine.restart(&[]).unwrap());
+    new.restart(&[]).unwrap();
+    let mut client = Client::connect(new.port);
+    expect(&mut client, "CONFIG SET cluster-node-timeout 100", "+OK");
+    wait_until("it is cut off", || {
+        client.info("loading") == "0" && client.line("CLUSTER INFO").text().contains("state:fail")
+    });
+    expect(&mut client, "FT.ALTER gone SCHEMA ADD c TAG", "-CLUSTERDOWN");
+    expect(&mut client, "CONFIG SET cluster-node-timeout 20000", "+OK");
+    old.restart(&[]).unwrap();
     all_get(&[&old, &new], "FT.CREATE kept SCHEMA a TAG b TEXT;FT.ALIASADD now kept");
     define(&old, "FLUSHALL");
     all_get(&[&old, &new], "");

@@ -12,7 +12,7 @@ use resp::Reply;
 use super::{conform, exchange, replay};
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::route::READ_ONLY;
+use crate::route::{DOWN, READ_ONLY};
 use crate::search::NEEDS_INGRESS;
 use crate::storage::LOADING;
 
@@ -68,6 +68,8 @@ pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
         "ft.create" if core.data.indexes().names().all(|name| name != args[1]) => {
             Definition::parse_new(args).map(drop)
         }
+        // It would publish the whole of a definition that may have been replaced or dropped meanwhile.
+        "ft.alter" if !core.cluster.is_ok() && !core.shared.indexes.lock().is_alone() => return Err(DOWN),
         "ft.alter" => {
             core.data.indexes().get(args[1]).map_or(Ok(()), |old| old.definition().check_alteration(args))
         }

@@ -193,7 +193,6 @@ impl Acks {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
         self.note_fsyncs(core, offset);
         (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(Instant::now()));
-        // Until its first AOF is written, a restart would bring back what the process had before the full sync.
         ack_command(&core.env, offset, self.synced, confirms(core))
     }
 
