@@ -17,13 +17,22 @@ fn scale_runs_applications_with_an_aof_and_a_replica() {
 }
 
 fn check_rows(load: &str, count: usize) {
-    let port = free_ports(4);
-    let output = Command::new(binary("ringmaster-bench"))
-        .args(format!("scale -q -t {load} --cores 1 -r 200 -c 8 -P 2 -D 50ms --json - -p {port}").split(' '))
-        .arg("--peer")
-        .arg(kit::peer_binary("VALKEY_SERVER"))
-        .output()
-        .expect("it starts");
+    let measure = |ms: u32| {
+        let port = free_ports(4);
+        Command::new(binary("ringmaster-bench"))
+            .args(
+                format!("scale -q -t {load} --cores 1 -r 200 -c 8 -P 2 -D {ms}ms --json - -p {port}")
+                    .split(' '),
+            )
+            .arg("--peer")
+            .arg(kit::peer_binary("VALKEY_SERVER"))
+            .output()
+            .expect("it starts")
+    };
+    // A busy machine may complete no request in the short time.
+    let output = Some(measure(50))
+        .filter(|it| !String::from_utf8_lossy(&it.stderr).contains("no request"))
+        .unwrap_or_else(|| measure(1000));
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let table: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let rows = table["rows"].as_array().expect("rows");
