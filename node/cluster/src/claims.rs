@@ -9,6 +9,7 @@ use base::Slot;
 
 use crate::effects::Effect;
 use crate::node::{Node, NodeIndex};
+use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotBits, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::{Header, HeartbeatKind};
@@ -202,7 +203,17 @@ impl Cluster {
                 self.broadcast_pong(self.clock);
             }
             let before = self.slots.recent_imports.len();
-            self.slots.recent_imports.retain(|_, (_, since)| *since >= heard);
+            // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
+            let mut to_ask = Vec::new();
+            self.slots.recent_imports.retain(|_, (giver, since)| {
+                let source = &self.nodes[*giver];
+                let may_claim = source.sibling && !source.is_failed() && source.offset_received <= *since;
+                if may_claim && *since < heard && !to_ask.contains(giver) {
+                    to_ask.push(*giver);
+                }
+                may_claim || *since >= heard
+            });
+            to_ask.into_iter().for_each(|giver| self.send_to_sibling(giver, SiblingMessage::Ping));
             if self.slots.recent_imports.len() < before {
                 self.save_later(false);
             }

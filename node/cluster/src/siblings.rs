@@ -45,6 +45,8 @@ pub enum SiblingMessage {
     Alive,
     /// A sign of life that asks for signs of life between all siblings.
     RollCall,
+    /// Asks for a heartbeat, which has the receiver's claims.
+    Ping,
     /// The processes that have a replica of the sibling, and whether that replica could take over (`leaving`).
     Successors(Successors),
     /// The sibling, which does not know the receiver, has become a replica of this master.
@@ -157,6 +159,7 @@ impl Cluster {
             SiblingMessage::Successors(successors) => drop(self.siblings.successors.insert(from, successors)),
             SiblingMessage::Follows(master) => self.meet_sibling_through(from, master, now),
             SiblingMessage::RollCall => self.join_roll_call(now),
+            SiblingMessage::Ping => self.send_same_pong(Vec::from_iter(self.nodes.find(from)), now),
             SiblingMessage::Address(ip) => self.core_learned_ip(from, &ip),
             SiblingMessage::Heard(pongs) => {
                 for (id, at) in pongs {

@@ -1,8 +1,9 @@
 //! Cores of one process: shared state, saved traffic and warnings.
 
 use crate::kit::{Net, config};
+use crate::moves::{has_deleted, is_served_by};
 use base::{NodeId, Slot};
-use cluster::{ClientTransport, Cluster, Effect, ProcessId, Random, SetSlot, bootstrap};
+use cluster::{ClientTransport, Cluster, Effect, ProcessId, Random, SetSlot, SiblingMessage, bootstrap};
 
 const NOW: u64 = 1_700_000_000_000;
 
@@ -47,6 +48,24 @@ fn what_one_core_changes_all_know_without_time_passing() {
         assert_eq!(node.find_node(id).unwrap().config_epoch, 4);
     }
     assert!(net.nodes[2].find_node(id).unwrap().slots.contains(Slot::new(7).unwrap()));
+}
+
+#[test]
+fn an_import_holds_against_a_sibling_that_has_only_sent_signs_of_life() {
+    let mut net = process(2, 0);
+    let (slot, source, target) = (Slot::new(7).unwrap(), net.id(0), net.id(1));
+    net.ok(1, &format!("setslot 7 importing {source}"));
+    net.ok(0, &format!("setslot 7 migrating {target}"));
+    // Neither hears the packets of the other, as when they wait for a slow disk.
+    net.dead.extend([0, 1]);
+    net.ok(1, &format!("setslot 7 node {target}"));
+    net.now += 500;
+    net.with(1, |node, now| node.handle_sibling(source, SiblingMessage::Alive, now));
+    net.with(1, Cluster::tick);
+    net.dead.clear();
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1000);
+    assert!(!has_deleted(&net, 1, slot) && is_served_by(&net, slot, 1));
 }
 
 #[test]
