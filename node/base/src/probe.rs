@@ -251,6 +251,8 @@ marks! {
     RewriteFails,
     /// An AOF rewrite is cancelled.
     RewriteIsCancelled,
+    /// A core without an AOF installs the snapshot of a master while a sibling has one.
+    FullSyncOvertakesAppendonly,
     /// The AOF moves to another folder.
     AofMoves,
 
@@ -267,6 +269,8 @@ marks! {
     FullSyncIsAbandoned,
     /// A replica that waits for a snapshot tests its connection.
     ReplicaProbesSilentMaster,
+    /// A replica counts once, although its previous connection is still open.
+    ReplicaHasTwoConnections,
     /// A replica of the ingress gets one snapshot of all cores.
     FullSyncJoinsCores,
     /// One core is flushed, so the replicas of the process need a full synchronization.

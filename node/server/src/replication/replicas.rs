@@ -1,6 +1,7 @@
 //! The replicas that follow a stream, and the progress of each.
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::client::connection::Client;
 use crate::replication::senders::Attention;
@@ -107,6 +108,8 @@ pub struct Replica {
     pub(super) readiness: Readiness,
     /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
     last_seen_ms: u64,
+    /// When its handshake began.
+    arrived_ms: u64,
 }
 
 impl Replica {
@@ -135,6 +138,7 @@ impl Replica {
             has_aof: false,
             readiness: Readiness::Asynchronous,
             last_seen_ms: now_ms,
+            arrived_ms: now_ms,
         }
     }
 
@@ -214,6 +218,14 @@ impl Replica {
     /// The address at which it accepts clients.
     pub fn address(&self) -> (String, u16) {
         (self.ip.clone(), self.port)
+    }
+
+    /// Whether `older` may be a connection that this replica has left open, as after a power cut. The address alone does
+    /// not tell: replicas behind a proxy share one.
+    fn may_have_left(&self, older: &Replica) -> bool {
+        older.last_seen_ms < self.arrived_ms
+            && self.port != 0
+            && (self.port, &self.ip) == (older.port, &older.ip)
     }
 
     /// Its name in the log.
@@ -314,9 +326,21 @@ impl Replicas {
         Some(self.all.remove(at))
     }
 
+    /// The number of replicas that `qualify`. One that has connected again counts once.
+    fn count(&self, qualify: impl Fn(&Replica) -> bool) -> usize {
+        let all = || self.iter().filter(|replica| qualify(replica));
+        let is_repeated =
+            |(at, replica): &(usize, &Replica)| all().take(*at).any(|older| replica.may_have_left(older));
+        let repeated = all().enumerate().filter(is_repeated).count();
+        if repeated > 0 {
+            probe::mark(Mark::ReplicaHasTwoConnections);
+        }
+        all().count() - repeated
+    }
+
     /// The number of replicas that have applied the stream up to `offset`.
     pub fn acked(&self, offset: u64) -> usize {
-        self.iter().filter(|replica| replica.has_acked(offset)).count()
+        self.count(|replica| replica.has_acked(offset))
     }
 
     /// Whether there are replicas, and none of them applies SETSLOT.
@@ -336,13 +360,12 @@ impl Replicas {
 
     /// The number of replicas that have fsynced the stream up to `offset`.
     pub fn count_synced(&self, offset: u64) -> usize {
-        self.iter().filter(|replica| replica.is_online() && replica.synced >= offset).count()
+        self.count(|replica| replica.is_online() && replica.synced >= offset)
     }
 
     /// Counts the replicas that are online and acknowledged within the last `lag_s` seconds.
     pub fn count_good(&mut self, lag_s: u64, now_ms: u64) {
-        let good = |replica: &&Replica| replica.is_online() && replica.lag_s(now_ms) <= lag_s;
-        self.good = self.iter().filter(good).count() as u32;
+        self.good = self.count(|replica| replica.is_online() && replica.lag_s(now_ms) <= lag_s) as u32;
     }
 
     /// The number of good replicas when they were last counted.

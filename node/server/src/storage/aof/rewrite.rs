@@ -141,14 +141,23 @@ pub fn restart_aof(core: &mut Core) {
 /// Within a cross-core transaction: runs `replace`, which gives all cores other keys, and begins new AOFs with them. A
 /// crash leaves the AOFs of all cores from before that, or of all from after it.
 pub fn replace_aofs<R>(core: &mut Core, replace: impl FnOnce(&mut Core) -> R) -> R {
-    if !core.env.config().persistence.appendonly {
+    // A change of `appendonly` may not have reached all cores yet.
+    let is_on = |core: &mut Core| core.env.config().persistence.appendonly;
+    let cores = core.all_cores();
+    let stopped = core.on_cores(&cores, |core| is_on(core).then(|| stop_aof(core)).is_some());
+    if !stopped.contains(&true) {
         return replace(core);
     }
-    let cores = core.all_cores();
-    core.on_cores(&cores, stop_aof);
+    if !is_on(core) {
+        probe::mark(Mark::FullSyncOvertakesAppendonly);
+    }
     let outcome = replace(core);
     core.shared.aof_progress.begin_run();
-    core.on_cores(&cores, |core| start_aof(core).unwrap_or_else(|_| retry_aof(core)));
+    core.on_cores(&cores, |core| {
+        if is_on(core) && start_aof(core).is_err() {
+            retry_aof(core);
+        }
+    });
     outcome
 }
 
