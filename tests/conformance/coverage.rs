@@ -43,6 +43,10 @@ const ELSEWHERE: &[(&str, &[&str])] = &[
         &["latency", "hotkeys", "memory", "client|list", "command|docs", "config|rewrite", "slowlog"],
     ),
     ("Valkey does not have it: tests/e2e/failover", &["client|maint_notifications"]),
+    (
+        "cursor IDs are random, and Redis Stack 7.4 has no hybrid search: tests/e2e",
+        &["ft.cursor", "ft.hybrid"],
+    ),
     ("the help texts are our own", &["help"]),
 ];
 
