@@ -104,9 +104,16 @@ impl Cluster {
     /// Sets the node IDs of the cores of this process, in order. Called again when a core gets a new ID (RESET HARD).
     pub fn set_siblings(&mut self, ids: impl IntoIterator<Item = NodeId>, now: u64) {
         let cores = ids.into_iter().zip(0..);
-        self.siblings.ids = cores.filter(|(id, _)| *id != self.my_id()).collect();
+        let ids = cores.filter(|(id, _)| *id != self.my_id()).collect();
+        let before = std::mem::replace(&mut self.siblings.ids, ids);
+        let has_new_id = before != self.siblings.ids;
         for node in self.nodes.indexes() {
-            if self.nodes[node].sibling && !self.siblings.ids.contains_key(&self.nodes[node].id) {
+            let id = self.nodes[node].id;
+            let is_sibling = self.siblings.ids.contains_key(&id);
+            if has_new_id && is_sibling && before.contains_key(&id) {
+                continue; // Another MEET would bring it back if it has been reset too.
+            }
+            if self.nodes[node].sibling && !is_sibling {
                 self.lose_address(node, now); // It would count as a peer, and open the bus.
             }
             (self.nodes[node].sibling, self.nodes[node].core) = (false, None);

@@ -468,3 +468,14 @@ fn a_packet_on_its_way_does_not_bring_back_an_address_that_is_no_longer_announce
     net.settle();
     assert_eq!(net.nodes[0].find_node(id).unwrap().address.ip, "127.0.0.1");
 }
+
+#[test]
+fn a_core_stays_reset_when_a_sibling_gets_a_new_id() {
+    let mut net = process(3, 0);
+    net.ok(1, "reset soft");
+    net.ok(0, "reset hard");
+    let ids = [0, 1, 2].map(|i| net.id(i));
+    (0..3).for_each(|i| net.with(i, |node, now| node.set_siblings(ids, now)));
+    net.advance(3000);
+    assert_eq!([0, 1].map(|i| net.nodes[i].nodes().count()), [1, 1]);
+}
