@@ -54,6 +54,16 @@ pub fn dump_for(family: Family, entry: EntryRef<'_>, compress: bool) -> Vec<u8> 
     dumper.take_payload().chunks.concat()
 }
 
+/// The size in bytes of the value in an RDB file. It needs memory for only one chunk at a time.
+pub fn encoded_len(family: Family, entry: EntryRef<'_>, compress: bool) -> usize {
+    let (mut dumper, mut len) = (Dumper::new(entry, compress, family), 0);
+    while !dumper.step(entry, CHUNK) {
+        len += dumper.take_payload().len();
+    }
+    // A payload begins with the type.
+    len + dumper.take_payload().len() - 1 - FOOTER
+}
+
 /// Minimum size in bytes of a full chunk.
 const CHUNK: usize = 256 * 1024;
 
@@ -132,7 +142,7 @@ impl Dumper {
         is_whole
     }
 
-    /// Returns the complete payload.
+    /// Returns what the steps have added since the last call.
     pub fn take_payload(&mut self) -> Payload {
         std::mem::take(&mut self.payload)
     }

@@ -110,3 +110,13 @@ fn an_id_that_no_client_can_have_is_an_error_only_for_client_kill() {
     assert_eq!(client.line("CLIENT LIST ID 0").text(), "");
     expect(&mut client, "CLIENT KILL ID 0", "-ERR client-id");
 }
+
+#[test]
+fn debug_object_has_the_serialized_length_unless_it_must_be_fast() {
+    let server = Server::start(2, &["--rdbcompression", "no", "--enable-debug-command", "yes"]);
+    let mut client = server.client();
+    expect(&mut client, "SET small abc;SETRANGE large 599999 x", ":600000");
+    assert!(client.line("DEBUG OBJECT small").text().contains(" serializedlength:4 lru:"));
+    assert!(client.line("DEBUG OBJECT large").text().contains(" serializedlength:600005 lru:"));
+    assert!(client.line("DEBUG OBJECT small fast").text().contains(" encoding:embstr lru:"));
+}

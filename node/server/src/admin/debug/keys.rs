@@ -27,16 +27,17 @@ fn entry<'a>(data: &'a Data, db: DbIndex, key: &[u8]) -> Result<EntryRef<'a>, Er
 /// DEBUG OBJECT key [fast]
 pub fn object(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let entry = entry(&core.data, call.client.db(), call.args[2])?;
-    let clock = entry.clock();
+    let (clock, settings, fast) = (entry.clock(), core.data.settings(), call.args.is(3, "fast"));
     // A key is stored in the allocation of its value, so its address changes when the value moves.
-    let mut text = format!(
-        "Value at:{:p} refcount:1 encoding:{} lru:{clock} lru_seconds_idle:{}",
-        entry.key().as_ptr(),
-        entry.encoding_name(),
-        idle_seconds(clock, core.env.now_ms())
-    );
+    let mut text =
+        format!("Value at:{:p} refcount:1 encoding:{}", entry.key().as_ptr(), entry.encoding_name(),);
+    if !fast {
+        let len = rdb::dump::encoded_len(settings.family, entry, settings.compress_dumps);
+        let _ = write!(text, " serializedlength:{len}");
+    }
+    let _ = write!(text, " lru:{clock} lru_seconds_idle:{}", idle_seconds(clock, core.env.now_ms()));
     if let (Some(list), "quicklist") = (entry.get::<List>(), entry.encoding_name()) {
-        describe_quicklist(&mut text, list, &core.data, call.args.is(3, "fast"));
+        describe_quicklist(&mut text, list, &core.data, fast);
     }
     call.client.reply_mut().simple(&text);
     Ok(())
