@@ -54,7 +54,7 @@ def run(options: argparse.Namespace, valkey: Path) -> None:
     library.build(options.cache / options.suite)
     with ProcessPoolExecutor(options.jobs, multiprocessing.get_context("fork")) as pool:
         # Valkey has neither JSON nor search.
-        servers = lambda part: [server for server in options.servers if (part, server) != ("modules", "valkey")]
+        servers = lambda part: [server for server in options.servers if server != "valkey" or "modules" not in part]
         start = lambda part: {server: pool.submit(run_part, options, valkey, part, server) for server in servers(part)}
         for part, runs in [(part, start(part)) for part in options.files or library.parts]:
             results = {server: job.result() for server, job in runs.items()}

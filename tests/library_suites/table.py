@@ -56,7 +56,9 @@ def lettuce(servers: Servers, part: str) -> None:
     if part == "modules":
         return servers.standalone(16379)
     servers.cluster(7379, [(0, 11999), (12000, 16383)], replicas=2)
-    if part == "cluster":
+    if part == "cluster-modules":
+        servers.cluster(36379)
+    elif part == "cluster":
         servers.nodes(7383, 1, "cluster-node-timeout 1000")
         servers.nodes(7384, 1, "cluster-node-timeout 1000")
         servers.nodes(7385, 1, password="foobared")
@@ -134,7 +136,7 @@ LIBRARIES = {
             "modules": rf"^(?=.*{MODULES})(?!.*[Cc]luster).*\.(modules|commands)\..*(Test|IT)",
         },
         r"mocked|\.tls\.|SSL|MultiDb|VectorSet|Bloom|Cuckoo|CountMin|TDigest|Top[kK]|TimeSeries|\.ModuleTest|\.SentinelCommandsTest"
-        r"|InvalidStartNode",
+        r"|InvalidStartNode|search\.(Create|Query)Test",
     ),
     "lettuce": Java(
         "redis/lettuce",
@@ -144,7 +146,8 @@ LIBRARIES = {
         {
             "standalone": r"core\.((commands|dynamic|pubsub|masterreplica|reliability|support)\..*|\w+)IntegrationTests",
             "cluster": r"core\.cluster\..*IntegrationTests",
-            "modules": r"core\.(json|search)\.(?!.*Cluster).*IntegrationTests",
+            "modules": r"core\.(json|search)\.(?!.*(Cluster|Routing)).*IntegrationTests",
+            "cluster-modules": r"core\.(json|search)\..*(Cluster|Routing).*IntegrationTests",
         },
         r"[sS]sl|PartiallyDown|Mtls|UnixDomain|Sentinel|\.http\.|VSim|Array\w*Integ|AsyncConnectionProvider|SocketOptions|invalidHost|RunOnlyOnce"
         r"|Consolidated|Providerl|issue2612|routeCommandTo(NoAddr|Forbidden)",
