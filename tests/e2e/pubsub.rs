@@ -243,3 +243,48 @@ fn what_happens_to_keys_is_told() {
         }
     }
 }
+
+#[test]
+fn subkey_notifications_have_four_kinds_of_channels() {
+    let server = ringmaster(1, &["--bootstrap", "yes", "--notify-keyspace-events", "STIVh"]);
+    let (mut listener, mut writer) = (subscriber(server.port, "PSUBSCRIBE *"), Client::connect(server.port));
+    writer.line("HSET h a 1 bc 2");
+    writer.send(b"HSET \"x\\ny\" \"\" 1\r\n");
+    for message in [
+        "__subkeyspace@0__:h hset|1:a,2:bc",
+        "__subkeyevent@0__:hset 1:h|1:a,2:bc",
+        "__subkeyspaceitem@0__:h\na hset",
+        "__subkeyspaceitem@0__:h\nbc hset",
+        "__subkeyspaceevent@0__:hset|h 1:a,2:bc",
+        "__subkeyspace@0__:x\ny hset|0:",
+        "__subkeyevent@0__:hset 3:x\ny|0:",
+        "__subkeyspaceevent@0__:hset|x\ny 0:",
+    ] {
+        assert_eq!(text(listener.read()), format!("pmessage * {message}"));
+    }
+}
+
+#[test]
+fn subkey_notifications_name_only_the_fields_that_change() {
+    let server = ringmaster(1, &["--bootstrap", "yes", "--notify-keyspace-events", "SA"]);
+    let (mut listener, mut writer) = (subscriber(server.port, "PSUBSCRIBE *"), Client::connect(server.port));
+    for (command, messages) in [
+        ("HSET h a 1 b 1 c 1", "hset|1:a,1:b,1:c"),
+        ("HSETNX h a 2", ""),
+        ("EXPIRE h 10000", ""),
+        ("HSETNX h n 1", "hset|1:n"),
+        ("HINCRBY h n 1", "hincrby|1:n"),
+        ("HINCRBYFLOAT h n 1", "hincrbyfloat|1:n"),
+        ("HDEL h n none n", "hdel|1:n"),
+        ("HGETDEL h FIELDS 2 none c", "hdel|1:c"),
+        ("HGETEX h EX 10000 FIELDS 2 a none", "hexpire|1:a"),
+        ("HPERSIST h FIELDS 2 a b", "hpersist|1:a"),
+        ("HSETEX h EX 10000 FIELDS 1 a 2", "hset|1:a hexpire|1:a"),
+        ("HPEXPIRE h 1 NX FIELDS 2 a b", "hexpire|1:b hexpired|1:b"),
+    ] {
+        writer.line(command);
+        for message in messages.split_whitespace() {
+            assert_eq!(text(listener.read()), format!("pmessage * __subkeyspace@0__:h {message}"));
+        }
+    }
+}

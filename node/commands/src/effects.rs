@@ -54,6 +54,14 @@ pub struct KeyEvent {
     /// Whether the key's value changed, which matters to WATCH, tracking and blocked clients. False for notifications
     /// without a change.
     pub modified: bool,
+    /// The hash fields that the notification is about; recorded only while [`Effects::names_fields`].
+    pub fields: Box<[Bytes]>,
+}
+
+impl KeyEvent {
+    fn new(key: &[u8], event: Option<(Class, &'static str)>, modified: bool) -> KeyEvent {
+        KeyEvent { key: Bytes::copy_from_slice(key), db: None, event, modified, fields: Box::default() }
+    }
 }
 
 /// The reply of a blocking command that times out at once, because it may not block. After a wait, it is always `*-1`.
@@ -126,6 +134,8 @@ pub struct Effects {
     /// Whether touched keys are recorded: there is a WATCH, a blocked client, a notification setting or client
     /// tracking.
     pub listening: bool,
+    /// Whether subkey notifications are sent. It implies `listening`.
+    pub names_fields: bool,
     /// Whether a replication backlog or an append-only file is in use.
     pub recording: bool,
     /// Random numbers for the access counter, which grows with a probability. Set only under an LFU policy.
@@ -138,12 +148,7 @@ impl Effects {
     pub fn wrote(&mut self, key: &[u8], class: Class, event: &'static str) {
         self.dirty += 1;
         if self.listening {
-            self.touched.push(KeyEvent {
-                db: None,
-                key: Bytes::copy_from_slice(key),
-                event: Some((class, event)),
-                modified: true,
-            });
+            self.touched.push(KeyEvent::new(key, Some((class, event)), true));
         }
     }
 
@@ -151,24 +156,24 @@ impl Effects {
     pub fn modified(&mut self, key: &[u8]) {
         self.dirty += 1;
         if self.listening {
-            self.touched.push(KeyEvent {
-                db: None,
-                key: Bytes::copy_from_slice(key),
-                event: None,
-                modified: true,
-            });
+            self.touched.push(KeyEvent::new(key, None, true));
         }
     }
 
     /// Sends a notification about `key` without reporting a change.
     pub fn notify(&mut self, key: &[u8], class: Class, event: &'static str) {
         if self.listening {
-            self.touched.push(KeyEvent {
-                db: None,
-                key: Bytes::copy_from_slice(key),
-                event: Some((class, event)),
-                modified: false,
-            });
+            self.touched.push(KeyEvent::new(key, Some((class, event)), false));
+        }
+    }
+
+    /// Adds the hash fields that the last notification is about.
+    #[inline]
+    pub fn name_fields(&mut self, fields: impl IntoIterator<Item: AsRef<[u8]>>) {
+        if self.names_fields
+            && let Some(last) = self.touched.last_mut()
+        {
+            last.fields = fields.into_iter().map(|field| Bytes::copy_from_slice(field.as_ref())).collect();
         }
     }
 

@@ -353,7 +353,7 @@ fn newer_values_and_shipped_modules_are_warnings() {
         ("cluster-slot-stats-enabled CPU net", "CPU net is treated as yes"),
         (
             "notify-keyspace-events KEoS",
-            "never sends events for 'oS'; the data type classes report every write",
+            "never sends events for 'o'; the data type classes report every write",
         ),
         ("hotkeys-top-k 5", "use HOTKEYS START"),
     ] {

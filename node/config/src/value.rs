@@ -105,10 +105,10 @@ pub mod notify {
         ('o', 1 << 15),
         ('c', 1 << 16),
         ('a', 1 << 17),
-        ('S', 1 << 18),
-        ('T', 1 << 19),
-        ('I', 1 << 20),
-        ('V', 1 << 21),
+        ('S', SUBKEYSPACE),
+        ('T', SUBKEYEVENT),
+        ('I', SUBKEYSPACEITEM),
+        ('V', SUBKEYSPACEEVENT),
     ];
     /// The number of [`LETTERS`] that `A` stands for.
     pub const TYPES: usize = 10;
@@ -141,8 +141,16 @@ pub mod notify {
     pub const MODULE: u32 = 1 << 13;
     /// A key was created.
     pub const NEW: u32 = 1 << 14;
-    /// The classes of Redis 8 that are accepted and never sent: overwritten, changed type, arrays, and fields.
-    pub const NEVER_SENT: u32 = !0 << 15;
+    /// The classes of Redis 8 that are accepted and never sent: overwritten, changed type, and arrays.
+    pub const NEVER_SENT: u32 = 0b111 << 15;
+    /// Publish on `__subkeyspace@0__:` channels.
+    pub const SUBKEYSPACE: u32 = 1 << 18;
+    /// Publish on `__subkeyevent@0__:` channels.
+    pub const SUBKEYEVENT: u32 = 1 << 19;
+    /// Publish on `__subkeyspaceitem@0__:` channels.
+    pub const SUBKEYSPACEITEM: u32 = 1 << 20;
+    /// Publish on `__subkeyspaceevent@0__:` channels.
+    pub const SUBKEYSPACEEVENT: u32 = 1 << 21;
 }
 
 /// The bits of `shutdown-on-sigint` and `shutdown-on-sigterm`, in the order of [`SHUTDOWN_NAMES`] without `default`.

@@ -4,10 +4,10 @@ use resp::IntegerText;
 use store::types::Hash;
 use store::types::hash::FieldRef;
 
-use super::{FIELD_COUNT, counted_fields, fields_keyword, options_first, plain_fields};
+use super::{FIELD_COUNT, counted_fields, fields_keyword, options_first, plain_fields, wrote};
 use crate::args::Args;
 use crate::ctx::Ctx;
-use crate::effects::{Class, CommandResult};
+use crate::effects::CommandResult;
 use crate::error::{SYNTAX, invalid_expire};
 use crate::expiry::Timing;
 use crate::generic::Conditions;
@@ -82,7 +82,7 @@ pub(crate) fn hpersist(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     if !changed.is_empty() {
         propagate_persist(ctx, key, &changed);
-        ctx.wrote(key, Class::Hash, "hpersist");
+        wrote(ctx, key, "hpersist", changed);
     }
     Ok(())
 }
@@ -118,7 +118,7 @@ fn set(ctx: &mut Ctx<'_>, args: &Args<'_>, timing: Timing, command: &str) -> Com
             propagate_expiry(ctx, key, at, &changed);
             ctx.db.mark_field_expiry(key);
         }
-        ctx.wrote(key, Class::Hash, if over { "hexpired" } else { "hexpire" });
+        wrote(ctx, key, if over { "hexpired" } else { "hexpire" }, changed);
         ctx.db.remove_if_empty::<Hash>(key);
     }
     Ok(())

@@ -6,7 +6,7 @@ use store::types::hash::Expiry;
 
 use super::expire::{propagate_delete, propagate_expiry, propagate_persist, report_expired, unix_ms};
 use super::read::reply_value;
-use super::{FIELD_COUNT, counted_fields, fields_keyword, options_first};
+use super::{FIELD_COUNT, counted_fields, fields_keyword, fields_of, notify, options_first, wrote};
 use crate::args::Args;
 use crate::ctx::Ctx;
 use crate::effects::{Class, CommandResult};
@@ -138,7 +138,7 @@ pub(crate) fn hgetex(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
             "hpersist"
         }
     };
-    ctx.wrote(key, Class::Hash, event);
+    wrote(ctx, key, event, changed);
     ctx.db.remove_if_empty::<Hash>(key);
     Ok(())
 }
@@ -179,17 +179,17 @@ fn delete_expired(ctx: &mut Ctx<'_>, key: &[u8], pairs: &[[&[u8]; 2]]) -> Comman
     let hash = ctx.db.write::<Hash>(key)?;
     let was_there = hash.is_some();
     let deleted: Vec<&[u8]> = match hash {
-        Some(hash) => pairs.iter().map(|[field, _]| *field).filter(|field| hash.remove(field, now)).collect(),
+        Some(hash) => fields_of(pairs).filter(|field| hash.remove(field, now)).collect(),
         None => Vec::new(),
     };
     if deleted.is_empty() {
-        ctx.notify(key, Class::Hash, "hset");
+        notify(ctx, key, "hset", fields_of(pairs));
     } else {
         report_expired(ctx, key, &deleted);
-        ctx.wrote(key, Class::Hash, "hset");
+        wrote(ctx, key, "hset", fields_of(pairs));
     }
-    ctx.notify(key, Class::Hash, "hexpire");
-    ctx.notify(key, Class::Hash, "hexpired");
+    notify(ctx, key, "hexpire", fields_of(pairs));
+    notify(ctx, key, "hexpired", fields_of(pairs));
     if !was_there {
         ctx.notify(key, Class::Generic, "del");
     }
@@ -221,12 +221,12 @@ fn set_alive(
     }
     propagate_set(ctx, key, pairs, options, at, &expired);
     if !expired.is_empty() {
-        ctx.notify(key, Class::Hash, "hexpired");
+        notify(ctx, key, "hexpired", expired);
     }
-    ctx.wrote(key, Class::Hash, "hset");
+    wrote(ctx, key, "hset", fields_of(pairs));
     if at.is_some() {
         ctx.db.mark_field_expiry(key);
-        ctx.notify(key, Class::Hash, "hexpire");
+        notify(ctx, key, "hexpire", fields_of(pairs));
     }
     Ok(())
 }

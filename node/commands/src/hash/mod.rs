@@ -16,6 +16,8 @@ mod write;
 use store::types::Hash;
 
 use crate::args::Args;
+use crate::ctx::Ctx;
+use crate::effects::Class;
 use crate::error::{Error, SYNTAX};
 
 pub(crate) use expire::{
@@ -35,6 +37,24 @@ const FIELD_COUNT: Error =
 /// deterministic form of it is propagated.
 fn has_field_expiry(hash: &Hash) -> bool {
     hash.next_expiry().is_some()
+}
+
+/// Reports a change of `fields` and sends the notification `event`.
+#[inline]
+fn wrote(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, fields: impl IntoIterator<Item: AsRef<[u8]>>) {
+    ctx.wrote(key, Class::Hash, event);
+    ctx.db.effects.name_fields(fields);
+}
+
+/// Sends a notification about `fields` without reporting a change.
+fn notify(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, fields: impl IntoIterator<Item: AsRef<[u8]>>) {
+    ctx.notify(key, Class::Hash, event);
+    ctx.db.effects.name_fields(fields);
+}
+
+/// The fields of field-value pairs.
+fn fields_of<'a>(pairs: &[[&'a [u8]; 2]]) -> impl Iterator<Item = &'a [u8]> {
+    pairs.iter().map(|[field, _]| *field)
 }
 
 /// The position of the keyword `FIELDS` at `from` or later, if at least one argument follows it.

@@ -5,10 +5,10 @@ use store::types::Hash;
 use store::types::hash::{Expiry, FieldRef};
 use store::types::int::{self, IntText};
 
-use super::has_field_expiry;
+use super::{has_field_expiry, notify, wrote};
 use crate::args::Args;
 use crate::ctx::Ctx;
-use crate::effects::{Class, CommandResult};
+use crate::effects::CommandResult;
 use crate::error::{Error, NOT_FLOAT, OVERFLOW};
 use crate::long_double::LongDouble;
 
@@ -32,7 +32,7 @@ pub(crate) fn hincrby(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if timed {
         propagate(ctx, key, field, text, expiry);
     }
-    tell(ctx, key, expired, "hincrby");
+    tell(ctx, key, field, expired, "hincrby");
     ctx.reply.integer(new);
     Ok(())
 }
@@ -55,7 +55,7 @@ pub(crate) fn hincrbyfloat(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult 
     let (expiry, expired) = (expiry_of(before), hash.has_expired(field, now));
     hash.set(field, &text, Expiry::Keep, now, limits);
     propagate(ctx, key, field, &text, expiry);
-    tell(ctx, key, expired, "hincrbyfloat");
+    tell(ctx, key, field, expired, "hincrbyfloat");
     ctx.reply.bulk(&text);
     Ok(())
 }
@@ -75,9 +75,9 @@ fn propagate(ctx: &mut Ctx<'_>, key: &[u8], field: &[u8], value: &[u8], expiry: 
     }
 }
 
-fn tell(ctx: &mut Ctx<'_>, key: &[u8], expired: bool, event: &'static str) {
+fn tell(ctx: &mut Ctx<'_>, key: &[u8], field: &[u8], expired: bool, event: &'static str) {
     if expired {
-        ctx.notify(key, Class::Hash, "hexpired");
+        notify(ctx, key, "hexpired", [field]);
     }
-    ctx.wrote(key, Class::Hash, event);
+    wrote(ctx, key, event, [field]);
 }

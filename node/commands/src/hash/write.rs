@@ -5,10 +5,10 @@ use store::types::hash::Expiry;
 
 use super::expire::propagate_delete;
 use super::read::reply_value;
-use super::{has_field_expiry, plain_fields};
+use super::{fields_of, has_field_expiry, notify, plain_fields, wrote};
 use crate::args::Args;
 use crate::ctx::Ctx;
-use crate::effects::{Class, CommandResult};
+use crate::effects::CommandResult;
 use crate::error::{Error, wrong_arity};
 
 /// `HSET key field value [field value ...]`: the number of new fields.
@@ -33,15 +33,17 @@ fn set_pairs(ctx: &mut Ctx<'_>, args: &Args<'_>, command: &str) -> Result<i64, E
     let (key, now, limits) = (args[1], ctx.field_time_ms(), &ctx.settings.limits);
     let hash = ctx.db.write_or_create::<Hash>(key)?;
     hash.convert_for_len(pairs.len(), limits);
-    let (mut created, mut expired) = (0, false);
+    let (mut created, mut expired) = (0, Vec::new());
     for [field, value] in pairs {
-        expired |= hash.has_expired(field, now);
+        if hash.has_expired(field, now) {
+            expired.push(field);
+        }
         created += i64::from(hash.set(field, value, Expiry::Never, now, limits));
     }
-    if expired {
-        ctx.notify(key, Class::Hash, "hexpired");
+    if !expired.is_empty() {
+        notify(ctx, key, "hexpired", expired);
     }
-    ctx.wrote(key, Class::Hash, "hset");
+    wrote(ctx, key, "hset", fields_of(pairs));
     Ok(created)
 }
 
@@ -59,9 +61,9 @@ pub(crate) fn hsetnx(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         ctx.propagate_as(&[b"HSET", key, field, args[3]]);
     }
     if expired {
-        ctx.notify(key, Class::Hash, "hexpired");
+        notify(ctx, key, "hexpired", [field]);
     }
-    ctx.wrote(key, Class::Hash, "hset");
+    wrote(ctx, key, "hset", [field]);
     ctx.reply.integer(1);
     Ok(())
 }
@@ -70,22 +72,25 @@ pub(crate) fn hsetnx(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 /// sends the notification. Replicas must keep them as well, so they are left out of the propagated command.
 pub(crate) fn hdel(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let (key, fields, now) = (args[1], &args[2..], ctx.field_time_ms());
-    let (mut deleted, mut alive) = (0, None);
+    let names_fields = ctx.db.effects.names_fields;
+    let (mut deleted, mut has_expired, mut names) = (0, false, Vec::new());
     if let Some(hash) = ctx.db.write::<Hash>(key)? {
-        if fields.iter().any(|field| hash.has_expired(field, now)) {
-            alive = Some(fields.iter().copied().filter(|field| hash.get(field, now).is_some()).collect());
+        has_expired = fields.iter().any(|field| hash.has_expired(field, now));
+        for field in fields.iter().filter(|field| hash.remove(field, now)) {
+            deleted += 1;
+            if has_expired || names_fields {
+                names.push(*field);
+            }
         }
-        deleted = fields.iter().filter(|field| hash.remove(field, now)).count();
     }
     if deleted > 0 {
-        if let Some(alive) = alive {
-            let alive: Vec<&[u8]> = alive;
-            propagate_delete(ctx, key, &alive);
+        if has_expired {
+            propagate_delete(ctx, key, &names);
         }
-        ctx.wrote(key, Class::Hash, "hdel");
+        wrote(ctx, key, "hdel", names);
         ctx.db.remove_if_empty::<Hash>(key);
     }
-    ctx.reply.integer(deleted as i64);
+    ctx.reply.integer(deleted);
     Ok(())
 }
 
@@ -104,7 +109,7 @@ pub(crate) fn hgetdel(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     if words.len() > 2 {
         ctx.propagate_as(&words);
-        ctx.wrote(key, Class::Hash, "hdel");
+        wrote(ctx, key, "hdel", &words[2..]);
         ctx.db.remove_if_empty::<Hash>(key);
     }
     Ok(())

@@ -22,6 +22,6 @@ group! {
     /// No effect: FLUSHALL and FLUSHDB always free the data in the background.
     lazyfree_lazy_user_flush: bool = yes_no("lazyfree-lazy-user-flush", "yes");
     /// Classes of keyspace notifications to publish, one letter each, such as `Ex` for expired keys. If empty, none
-    /// are published.
+    /// are published. With `h`, the letters `S`, `T`, `I` and `V` select the subkey channels of Redis 8.8, which name hash fields.
     notify_keyspace_events: u32 = special("notify-keyspace-events", Kind::Notify, "");
 }

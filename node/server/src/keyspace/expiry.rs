@@ -70,6 +70,7 @@ impl Data {
         }
         self.effects.reset();
         self.effects.wrote(key, Class::Hash, "hexpired");
+        self.effects.name_fields(&fields);
         if empty {
             self.effects.notify(key, Class::Generic, "del");
         }

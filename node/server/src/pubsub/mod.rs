@@ -22,7 +22,7 @@ mod subscriptions;
 mod tests;
 
 pub use self::deliver::{end_shard_channels, publish_here};
-pub use self::notify::notify;
+pub use self::notify::{names_fields, notify};
 pub use cross_core::{
     on_published, publish_on_bus, publish_to_peers, publish_to_siblings, shard_changed, slots_released,
 };

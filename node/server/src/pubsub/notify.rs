@@ -5,12 +5,16 @@
 //! or on both. Redis notifies only the subscribers of the node itself, and so does a core. But a client of the ingress
 //! port has subscribed to the whole process, so such clients of other cores receive the message too.
 //!
-//! Source: the page "Redis keyspace notifications".
+//! Subkey notifications are the same events of hashes on four more kinds of channels, with the names of the fields.
+//!
+//! Source: the pages "Redis keyspace notifications" and "Redis subkey notifications".
+
+use std::slice;
 
 use bytes::Bytes;
 use commands::Class;
 use config::notify;
-use config::notify::{KEYEVENT, KEYSPACE};
+use config::notify::{KEYEVENT, KEYSPACE, SUBKEYEVENT, SUBKEYSPACE, SUBKEYSPACEEVENT, SUBKEYSPACEITEM};
 use resp::IntegerText;
 use store::DbIndex;
 
@@ -21,23 +25,58 @@ use crate::pubsub::deliver::publish_here;
 use crate::pubsub::interests::{Audience, SiblingInterests};
 use crate::pubsub::{Kind, PubSub};
 
-/// Publishes that `event` happened to `key`, if the configuration asks for it.
-pub fn notify(core: &mut Core, class: Class, event: &'static str, db: DbIndex, key: &Bytes) {
+const SUBKEY_CHANNELS: u32 = SUBKEYSPACE | SUBKEYEVENT | SUBKEYSPACEITEM | SUBKEYSPACEEVENT;
+
+const CHANNELS: u32 = KEYSPACE | KEYEVENT | SUBKEY_CHANNELS;
+
+/// Publishes that `event` happened to `key` and its `fields`, if the configuration asks for it.
+pub fn notify(
+    core: &mut Core,
+    class: Class,
+    event: &'static str,
+    db: DbIndex,
+    key: &Bytes,
+    fields: &[Bytes],
+) {
     let asked = core.env.config().keyspace.notify_keyspace_events;
     if asked & bit(class) == 0 {
         return;
     }
-    let db = IntegerText::new(i64::from(db));
+    let (db, event) = (IntegerText::new(i64::from(db)), &Bytes::from_static(event.as_bytes()));
+    let db = db.as_bytes();
     if asked & KEYSPACE != 0 {
-        publish_event(
-            core,
-            &[b"__keyspace@", db.as_bytes(), b"__:", key],
-            &Bytes::from_static(event.as_bytes()),
-        );
+        publish_event(core, &[b"__keyspace@", db, b"__:", key], event);
     }
     if asked & KEYEVENT != 0 {
-        publish_event(core, &[b"__keyevent@", db.as_bytes(), b"__:", event.as_bytes()], key);
+        publish_event(core, &[b"__keyevent@", db, b"__:", event], key);
     }
+    if fields.is_empty() {
+        return;
+    }
+    let list = with_lengths(fields);
+    let list_after = |head: &[u8]| Bytes::from([head, b"|", &list].concat());
+    if asked & SUBKEYSPACE != 0 {
+        publish_event(core, &[b"__subkeyspace@", db, b"__:", key], &list_after(event));
+    }
+    if asked & SUBKEYEVENT != 0 {
+        let message = list_after(&with_lengths(slice::from_ref(key)));
+        publish_event(core, &[b"__subkeyevent@", db, b"__:", event], &message);
+    }
+    // The first line break in the name of the channel ends the key.
+    if asked & SUBKEYSPACEITEM != 0 && !key.contains(&b'\n') {
+        for field in fields {
+            publish_event(core, &[b"__subkeyspaceitem@", db, b"__:", key, b"\n", field], event);
+        }
+    }
+    if asked & SUBKEYSPACEEVENT != 0 {
+        publish_event(core, &[b"__subkeyspaceevent@", db, b"__:", event, b"|", key], &list);
+    }
+}
+
+/// Names in the form `1:a,2:bc`.
+fn with_lengths(names: &[Bytes]) -> Bytes {
+    let item = |name: &Bytes| [IntegerText::new(name.len() as i64).as_bytes(), b":", name].concat();
+    names.iter().map(item).collect::<Vec<_>>().join(&b',').into()
 }
 
 fn publish_event(core: &mut Core, channel: &[&[u8]], message: &Bytes) {
@@ -46,12 +85,17 @@ fn publish_event(core: &mut Core, channel: &[&[u8]], message: &Bytes) {
     publish_to_ingress(core, &channel, message);
 }
 
+/// Whether the configuration selects subkey notifications.
+pub fn names_fields(env: &Env) -> bool {
+    env.config().keyspace.notify_keyspace_events & SUBKEY_CHANNELS != 0
+}
+
 impl PubSub {
     /// Whether events must be recorded: the configuration selects some, and there are subscribers.
     pub fn wants_events(&self, env: &Env, interests: &SiblingInterests) -> bool {
         let asked = env.config().keyspace.notify_keyspace_events;
-        asked & (KEYSPACE | KEYEVENT) != 0
-            && asked & !(KEYSPACE | KEYEVENT) != 0
+        asked & CHANNELS != 0
+            && asked & !CHANNELS != 0
             && (self.has_listeners() || interests.any(|wants| wants.events))
     }
 }

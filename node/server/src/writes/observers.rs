@@ -31,7 +31,7 @@ impl Core {
                 tracking::invalidate(self, &touch.key, actor, false);
             }
             if let Some((class, event)) = touch.event.filter(|_| !self.migration.hides_key(&touch.key)) {
-                pubsub::notify(self, class, event, db, &touch.key);
+                pubsub::notify(self, class, event, db, &touch.key, &touch.fields);
             }
         }
         self.data.effects_mut().touched = touched;
@@ -39,10 +39,10 @@ impl Core {
 
     /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
     pub fn update_event_recording(&mut self) {
-        self.data.effects_mut().listening = !self.watch.is_empty()
-            || !self.blocked.is_empty()
-            || self.pubsub.wants_events(&self.env, &self.interests)
-            || self.tracking.is_active();
+        let notifies = self.pubsub.wants_events(&self.env, &self.interests);
+        self.data.effects_mut().names_fields = notifies && pubsub::names_fields(&self.env);
+        self.data.effects_mut().listening =
+            !self.watch.is_empty() || !self.blocked.is_empty() || notifies || self.tracking.is_active();
     }
 
     /// Tells the observers of keys about a change before it is made.
