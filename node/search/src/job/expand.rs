@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 
 use super::Scope;
 use super::pace::{Pace, Step};
+use crate::View;
 use crate::index::{Index, Term, TermId, Terms, Union};
 use crate::query::{Pattern, Sieve, Word};
 use crate::text::Bytes;
@@ -78,7 +79,7 @@ pub(super) struct Expansions {
 }
 
 impl Expansions {
-    pub(super) fn new(Scope { request, index, .. }: Scope<'_>) -> Expansions {
+    pub(super) fn new(Scope { request, view: View { index, .. } }: Scope<'_>) -> Expansions {
         // Each pattern may stand for all terms of the index, and each word for all documents.
         let (budget, words) = (Budget::for_each(), request.query.words.len());
         let terms: u64 = (0..index.columns.len()).filter_map(|at| Some(index.terms(at)?.count())).sum();
@@ -93,7 +94,11 @@ impl Expansions {
         }
     }
 
-    pub(super) fn complete(&mut self, Scope { request, index, .. }: Scope<'_>, pace: &mut Pace<'_>) -> Step {
+    pub(super) fn complete(
+        &mut self,
+        Scope { request, view: View { index, .. } }: Scope<'_>,
+        pace: &mut Pace<'_>,
+    ) -> Step {
         while let Some(word) = request.query.words.get(self.words.len()) {
             self.next.find_forms(word, index, pace)?;
             while let Some(form) = self.next.forms.get(self.next.forms_read) {

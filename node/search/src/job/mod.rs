@@ -22,15 +22,14 @@ mod tests;
 use std::cell::LazyCell;
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
+use std::ops::Deref;
 use std::sync::atomic::Ordering::Relaxed;
 
 use roaring::RoaringBitmap;
 pub use score::Statistics;
-use store::Keyspace;
 
-use crate::Result;
 use crate::document::Document;
-use crate::index::{DocId, Index};
+use crate::index::DocId;
 use crate::job::matcher::Matcher;
 use crate::job::near::Sweep;
 use crate::job::pace::{Pace, Step, Stop};
@@ -38,6 +37,7 @@ use crate::job::score::Formula;
 use crate::request::{Origin, Output, Page, Request};
 use crate::scalar::{Row, Scalar, row_bytes};
 use crate::text::Bytes;
+use crate::{Result, View};
 
 /// The number of documents that a step visits.
 const STEP: usize = 64;
@@ -53,16 +53,16 @@ const BATCH_BYTES: usize = 256 << 10;
 pub struct Scope<'a> {
     /// The search.
     pub request: &'a Request,
-    /// The index of this core.
-    pub index: &'a Index,
-    /// Its keys.
-    pub keys: &'a Keyspace,
-    /// The number of slots of the core.
-    pub slots: usize,
-    /// Unix time in ms.
-    pub now_ms: u64,
-    /// Whether the user may read a key; `None` for all keys.
-    pub may_read: Option<KeyFilter<'a>>,
+    /// What this core searches.
+    pub view: View<'a>,
+}
+
+impl<'a> Deref for Scope<'a> {
+    type Target = View<'a>;
+
+    fn deref(&self) -> &View<'a> {
+        &self.view
+    }
 }
 
 /// Whether the user may read a key.
@@ -231,7 +231,7 @@ impl Job {
     fn accepts(&self, scope: Scope<'_>, id: DocId) -> bool {
         self.is_exact
             || self.matcher.matches(scope, id)
-                && scope.may_read.is_none_or(|may_read| may_read(scope.index.doc(id).key()))
+                && scope.filter.is_none_or(|may_read| may_read(scope.index.doc(id).key()))
     }
 
     /// Whether it has visited all candidates.
@@ -275,7 +275,7 @@ impl Job {
         if are_new {
             (self.candidates, self.has_candidates) = (self.matcher.candidates(scope, pace)?, true);
         }
-        self.is_exact = self.matcher.is_exact(scope) && scope.may_read.is_none();
+        self.is_exact = self.matcher.is_exact(scope) && scope.filter.is_none();
         if are_new && self.keeps == Some(0) && self.is_exact && scope.request.query.nearest.is_none() {
             self.total = std::mem::take(&mut self.candidates).len();
         }

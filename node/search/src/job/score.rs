@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use super::Scope;
 use super::expand::{Expansions, Form, prefetch};
 use super::pace::{Pace, Step};
+use crate::View;
 use crate::index::{Cursor, DocId};
 use crate::request::Scorer;
 use crate::schema::Kind;
@@ -58,9 +59,9 @@ impl Census {
         expansions: &Expansions,
         pace: &mut Pace<'_>,
     ) -> Step<Statistics> {
-        let Scope { request, index, .. } = scope;
+        let Scope { request, view: View { index, .. } } = scope;
         while let Some(word) = expansions.words.get(self.having.len()).filter(|_| request.scorer.is_some()) {
-            let count = match scope.may_read {
+            let count = match scope.filter {
                 _ if !request.query.words[self.having.len()].is_text => 0,
                 None => word.docs.len(),
                 // Otherwise the score of a user's own document would tell whether others have a word.

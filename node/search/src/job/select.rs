@@ -13,6 +13,7 @@ use super::pace::{Pace, Step};
 use super::phrase::{Phrase, has_phrase};
 use super::score::{Addend, Source};
 use super::single::has_value;
+use crate::View;
 use crate::index::{DocId, NumberEntry, Union};
 use crate::query::Node;
 use crate::request::Scorer;
@@ -94,7 +95,7 @@ fn common(one: &RoaringBitmap, other: &RoaringBitmap) -> RoaringBitmap {
 
 impl<'a> Selector<'a, '_> {
     pub(super) fn select(&mut self, frame: &mut Frame, is_scored: bool) -> Step<RoaringBitmap> {
-        let Scope { request, index, .. } = self.scope;
+        let Scope { request, view: View { index, .. } } = self.scope;
         let role = Role {
             depth: 0,
             is_scored,

@@ -11,6 +11,7 @@ use super::pace::{Pace, Step};
 use super::phrase::{Places, has_phrase};
 use super::score::Formula;
 use super::select::{ROUNDS, round_of};
+use crate::View;
 use crate::index::{Ascending, Cursor, DocId, head};
 use crate::query::{Node, Pattern, Sieve, Verdict};
 use crate::request::Scorer;
@@ -63,7 +64,11 @@ impl Glossary {
     }
 
     /// The words that a document has, each with its forms in the order in which they are looked up.
-    pub(super) fn forms_in(&self, Scope { request, index, .. }: Scope<'_>, doc: DocId) -> Vec<(usize, Form)> {
+    pub(super) fn forms_in(
+        &self,
+        Scope { request, view: View { index, .. } }: Scope<'_>,
+        doc: DocId,
+    ) -> Vec<(usize, Form)> {
         let (words, mut found) = (&request.query.words, Vec::new());
         for (field, terms) in self.fields.iter().filter_map(|field| Some((*field, index.terms(*field)?))) {
             let has_stems = !request.definition.fields[field].has("NOSTEM");

@@ -10,7 +10,7 @@ use super::{Job, Scope, Statistics};
 use crate::query::{Node, Pattern, Word};
 use crate::request::Scorer;
 use crate::text::{Language, STEMMED_MIN};
-use crate::{Indexes, Request};
+use crate::{Indexes, Request, View};
 
 const SCHEMA: &str =
     "ON JSON STOPWORDS 0 SCHEMA $.t AS t TEXT WEIGHT 2 $.u AS u TEXT NOSTEM $.g AS g TAG $.n AS n NUMERIC";
@@ -54,14 +54,16 @@ impl Core {
     }
 
     fn scope<'a>(&'a self, request: &'a Request) -> Scope<'a> {
-        Scope {
-            request,
+        let view = View {
+            indexes: &self.indexes,
             index: self.indexes.get(b"i").unwrap(),
             keys: &self.keys,
             slots: base::SLOT_COUNT,
             now_ms: 0,
-            may_read: None,
-        }
+            filter: None,
+            is_restricted: false,
+        };
+        Scope { request, view }
     }
 
     /// Does one step. Returns whether the job is done.

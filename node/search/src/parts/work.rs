@@ -55,14 +55,11 @@ impl Work {
         view: View<'_>,
         goes_on: &mut dyn FnMut() -> bool,
     ) -> Result<Option<Report>> {
-        let View { index, keys, slots, now_ms, filter, .. } = view;
         match task {
-            Task::Find(request) => {
-                self.find(order, Scope { request, index, keys, slots, now_ms, may_read: filter }, goes_on)
-            }
+            Task::Find(request) => self.find(order, Scope { request, view }, goes_on),
             Task::Tags(field) => {
                 let (mut tags, mut run) = (Vec::new(), Vec::new());
-                let has_more = !index.next_tags(field, &mut self.tags, filter, &mut tags)?;
+                let has_more = !view.index.next_tags(field, &mut self.tags, view.filter, &mut tags)?;
                 tags.sort_unstable();
                 tags.into_iter().for_each(|tag| Found::of_tag(tag).put(&mut run));
                 Ok(Some(Report { has_more, runs: vec![run], ..Report::default() }))
