@@ -96,6 +96,13 @@ pub enum DatabaseChange {
     Swap(DbIndex, DbIndex),
 }
 
+impl DatabaseChange {
+    /// Whether it flushes database 0, which has the search indexes.
+    pub fn drops_indexes(self, selected: DbIndex) -> bool {
+        self == DatabaseChange::FlushAll || self == DatabaseChange::FlushSelected && selected == 0
+    }
+}
+
 /// The part of a command that changes a borrowed key, as a command for the core that owns it.
 #[derive(Debug, Clone)]
 pub struct OwnersPart {

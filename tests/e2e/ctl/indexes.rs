@@ -92,10 +92,32 @@ fn a_valkey_replica_loses_no_write_beside_a_change_of_an_index() {
     define(&ours, "FT.CREATE i SCHEMA a TAG");
     attach(&theirs, &ours);
     let client = &mut ours.connect_when_ok();
-    wait_until("it knows its replica", || client.line("CLUSTER NODES").text().contains("slave"));
-    expect(client, "MULTI;FT.DROPINDEX i;SET k 1;EXEC", "*[-ERR a transaction");
-    expect(client, "FT.ALIASADD all i;SET k 2;WAIT 1 0", ":1");
-    expect(&mut Client::connect(theirs.port), "READONLY;GET k", "2");
+    expect(client, "MULTI;FT.DROPINDEX i;SET k 1;EXEC", "*[+OK, +OK]");
+    let replica = &mut Client::connect(theirs.port);
+    expect(replica, "READONLY", "+OK");
+    wait_until("it has the key", || replica.line("GET k").text() == "1");
+}
+
+#[test]
+fn replicas_of_the_ingress_follow_transactions_that_change_indexes() {
+    for cores in [1, 2] {
+        let (master, ours, theirs) =
+            (Server::start(cores, &[]), Server::start(1, &[]), kit::standalone_peer("VALKEY_SERVER", &[]));
+        let mut replicas = [ours.client(), Client::connect(theirs.port)];
+        for replica in &mut replicas {
+            expect(replica, &format!("REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
+            wait_until("it is in sync", || replica.info("master_link_status") == "up");
+        }
+        let client = &mut master.client();
+        let changes =
+            "FT.CREATE old SCHEMA a TAG;FLUSHALL;FT.CREATE new SCHEMA a TAG;MSET a 1 b 1;SELECT 1;FLUSHDB";
+        expect(client, &format!("MULTI;{changes};EXEC;SET c 1;SELECT 0"), "+OK");
+        expect(client, "MULTI;FT.ALIASADD x new;FT.ALIASDEL x;EXEC;SET c 1", "+OK");
+        for replica in &mut replicas {
+            wait_until("it has all keys", || replica.line("EXISTS a b c") == Value::Integer(3));
+        }
+        expect(&mut replicas[0], "FT._LIST", "*[new]");
+    }
 }
 
 /// `tests/stack/migrate.py` has had Redis Stack write the sample: a snapshot, and then commands.

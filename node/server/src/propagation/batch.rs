@@ -10,6 +10,8 @@ use resp::{Mark, Reply, ReplyHeader, Segment, parse_header, write_command};
 use smallvec::SmallVec;
 use store::DbIndex;
 
+use crate::propagation::apart::feed_apart;
+
 /// Who gets a command: a sum of these constants.
 pub type Targets = u8;
 pub const AOF: Targets = 1;
@@ -18,6 +20,9 @@ pub const PROCESS_REPLICAS: Targets = 4;
 pub const EXPORTS: Targets = 8;
 /// No target, but tells a change of the data from a message.
 pub(super) const CHANGE: Targets = 16;
+/// No targets either: a command that changes an index or an alias, always in database 0, and a flush of that database.
+pub(super) const INDEX: Targets = 32;
+pub(super) const DROPS_INDEXES: Targets = 64;
 
 /// Buffer capacity kept for the next batch, in bytes. A larger buffer is shrunk.
 const KEEP_BYTES: usize = 64 * 1024;
@@ -84,7 +89,7 @@ pub(super) struct Command {
     start: Mark,
     end: Mark,
     pub(super) db: DbIndex,
-    targets: Targets,
+    pub(super) targets: Targets,
     /// Its place among the commands that all cores have for one transaction.
     pub(super) step: u64,
 }
@@ -141,10 +146,24 @@ impl PropagationBatch {
         out.append_part(&self.bytes, command.start, command.end);
     }
 
+    fn copies_for(&self, target: Targets) -> Vec<(Targets, DbIndex, Vec<u8>)> {
+        let copy = |command: &Command| {
+            let (mut record, mut bytes) = (Reply::default(), Vec::new());
+            self.copy(command, &mut record);
+            record.copy_to(&mut bytes);
+            (command.targets, command.db, bytes)
+        };
+        self.commands_for(target).map(copy).collect()
+    }
+
     /// Calls `feed` with the commands for one target, if there are any. MULTI and EXEC enclose them if needed.
     #[inline]
     pub fn read(&self, target: Targets, feed: impl FnOnce(&[Segment<'_>], DatabaseSpan)) {
         let Some(first) = self.commands_for(target).next() else { return };
+        let is_transaction = !self.independent && self.commands_for(target).nth(1).is_some();
+        if is_transaction && target != AOF && self.commands_for(INDEX).next().is_some() {
+            return feed_apart(&self.copies_for(target), feed);
+        }
         let (mut span, mut bytes, mut own) =
             (DatabaseSpan { first: first.db, last: first.db }, &self.bytes, None);
         if self.commands.iter().any(|command| command.targets & target == 0 || command.db != first.db) {
@@ -157,7 +176,6 @@ impl PropagationBatch {
             }
             bytes = own;
         }
-        let is_transaction = !self.independent && self.commands_for(target).nth(1).is_some();
         if let Some(plain) = bytes.as_plain().filter(|_| !is_transaction) {
             return feed(&[Segment::Bytes(plain)], span);
         }

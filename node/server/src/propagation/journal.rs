@@ -24,7 +24,10 @@ use smallvec::SmallVec;
 use crate::client::held_replies::{HeldReplies, Source};
 use crate::mesh::gates::Gates;
 use crate::process::env::Env;
-use crate::propagation::batch::{CHANGE, DatabaseSpan, EXEC, MULTI, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::apart::feed_apart;
+use crate::propagation::batch::{
+    CHANGE, DatabaseSpan, EXEC, INDEX, MULTI, PROCESS_REPLICAS, PropagationBatch, Targets,
+};
 
 /// Takes commands for the stream, and selects the database in which they begin.
 pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
@@ -33,8 +36,8 @@ pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
 #[derive(Default)]
 struct Record {
     bytes: Vec<u8>,
-    /// The step, the databases and the length of each command of a share, or of each run of batches.
-    runs: Vec<(u64, DatabaseSpan, usize)>,
+    /// The step, the databases, the length and the marks of each command of a share, or of each run of batches.
+    runs: Vec<(u64, DatabaseSpan, usize, Targets)>,
     /// Its commands need MULTI and EXEC if the transaction has several.
     is_atomic: bool,
     /// It has more than messages.
@@ -46,9 +49,9 @@ impl Record {
         let len: usize = parts.iter().map(|part| part.bytes().len()).sum();
         self.bytes.reserve(len);
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part.bytes()));
-        match self.runs.last_mut().filter(|(_, last, _)| last.last == span.first) {
-            Some((_, last, last_len)) => (last.last, *last_len) = (span.last, *last_len + len),
-            None => self.runs.push((0, span, len)),
+        match self.runs.last_mut().filter(|(_, last, ..)| last.last == span.first) {
+            Some((_, last, last_len, _)) => (last.last, *last_len) = (span.last, *last_len + len),
+            None => self.runs.push((0, span, len, 0)),
         }
     }
 }
@@ -58,11 +61,18 @@ fn feed_records(records: &[(u16, Record)], feed: Feed<'_>) {
     let mut runs = SmallVec::<[_; 8]>::new();
     for (_, Record { bytes, runs: own, .. }) in records {
         let mut rest = &bytes[..];
-        runs.extend(own.iter().filter_map(|(step, span, len)| Some((*step, *span, rest.split_off(..*len)?))));
+        runs.extend(
+            own.iter()
+                .filter_map(|(step, span, len, marks)| Some((*step, *span, rest.split_off(..*len)?, *marks))),
+        );
     }
     runs.sort_by_key(|(step, ..)| *step);
     let is_transaction = runs.len() > 1 && records.iter().any(|(_, record)| record.is_atomic);
-    for (at, (_, span, bytes)) in runs.iter().enumerate() {
+    if is_transaction && runs.iter().any(|(.., marks)| marks & INDEX != 0) {
+        let commands = runs.iter().map(|(_, span, bytes, marks)| (*marks, span.first, bytes));
+        return feed_apart(&Vec::from_iter(commands), feed);
+    }
+    for (at, (_, span, bytes, _)) in runs.iter().enumerate() {
         let rest = bytes.strip_prefix(MULTI);
         let parts = [MULTI, rest.unwrap_or(bytes), EXEC].map(Segment::Bytes);
         let (opens, closes) =
@@ -211,7 +221,9 @@ impl Journal {
         for command in batch.commands_for(PROCESS_REPLICAS) {
             let (before, span) = (bytes.len(), DatabaseSpan { first: command.db, last: command.db });
             batch.copy(command, &mut bytes);
-            allocator::uncounted(|| share.runs.push((command.step, span, bytes.len() - before)));
+            allocator::uncounted(|| {
+                share.runs.push((command.step, span, bytes.len() - before, command.targets))
+            });
             share.is_atomic |= !batch.is_independent();
         }
         allocator::uncounted(|| bytes.copy_to(&mut share.bytes));

@@ -24,8 +24,9 @@
 //!
 //! `batch` encodes the commands, once for all targets. These are higher subjects, so `writes` feeds them. The batches of a
 //! transaction on several cores are a *share*, which a ticket ties to those of the other cores. `journal` joins the
-//! batches of all cores for the replicas of the whole process.
+//! batches of all cores for the replicas of the whole process. `apart` has an exception for search indexes.
 
+mod apart;
 pub mod batch;
 pub mod journal;
 
@@ -40,7 +41,9 @@ use store::{DbIndex, EntryRef};
 
 use crate::keyspace::{Data, delete_command};
 use crate::process::env::Env;
-use crate::propagation::batch::{AOF, CHANGE, CORE_REPLICAS, EXPORTS, PROCESS_REPLICAS, PropagationBatch};
+use crate::propagation::batch::{
+    AOF, CHANGE, CORE_REPLICAS, DROPS_INDEXES, EXPORTS, INDEX, PROCESS_REPLICAS, PropagationBatch, Targets,
+};
 use crate::propagation::journal::Journal;
 
 /// Everything a core needs to propagate its writes.
@@ -134,6 +137,7 @@ impl Propagation {
         db: DbIndex,
         words: impl ExactSizeIterator<Item = Segment<'a>> + Clone,
         to: PropagateTo,
+        marks: Targets,
     ) {
         let own = u8::from(to.aof) * AOF + u8::from(to.replicas) * CORE_REPLICAS;
         let mut targets = u8::from(self.has_own_targets) * own + u8::from(self.has_exports) * EXPORTS;
@@ -145,14 +149,14 @@ impl Propagation {
         }
         if targets != 0 {
             self.last_db = db;
-            self.batch.add(db, words, targets | CHANGE, self.step.unwrap_or(0));
+            self.batch.add(db, words, targets | CHANGE | marks, self.step.unwrap_or(0));
         }
     }
 
     /// Adds a command for the selected database to the open batch.
     pub fn add_words(&mut self, data: &Data, words: &[&[u8]]) {
-        let (db, targets) = (data.keys().selected(), self.propagate_to);
-        self.add(db, words.iter().copied().map(Segment::Bytes), targets);
+        let (db, marks) = if words[0].starts_with(b"FT.") { (0, INDEX) } else { (data.keys().selected(), 0) };
+        self.add(db, words.iter().copied().map(Segment::Bytes), self.propagate_to, marks);
     }
 
     /// Adds the data command `args` to the open batch, according to its effects. If it `is_move`, it brings a key from a
@@ -182,14 +186,18 @@ impl Propagation {
         self.batch.note_unrelated(is_unrelated);
         for key in &effects.expired {
             let words = [delete, &key[..]];
-            self.add(db, words.into_iter().map(Segment::Bytes), PropagateTo::default());
+            self.add(db, words.into_iter().map(Segment::Bytes), PropagateTo::default(), 0);
         }
+        let marks =
+            DROPS_INDEXES * u8::from(effects.databases.is_some_and(|change| change.drops_indexes(db)));
         match effects.propagate.take() {
             Some(commands) => {
-                commands.iter().for_each(|words| self.add(db, words.iter().map(Segment::Blob), targets));
+                commands
+                    .iter()
+                    .for_each(|words| self.add(db, words.iter().map(Segment::Blob), targets, marks));
             }
             None if effects.dirty > 0 || effects.databases.is_some() => {
-                self.add(db, args.segments(), targets)
+                self.add(db, args.segments(), targets, marks)
             }
             None => {}
         }
@@ -251,7 +259,7 @@ impl Propagation {
             return;
         }
         commands::propagate_value(entry, |words| {
-            self.add(db, words.iter().copied().map(Segment::Bytes), targets);
+            self.add(db, words.iter().copied().map(Segment::Bytes), targets, 0);
         });
     }
 }

@@ -57,7 +57,7 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
             core.data.swap(&core.env, &mut core.watch, one, other);
         }
     }
-    if change == DatabaseChange::FlushAll || change == DatabaseChange::FlushSelected && selected == 0 {
+    if change.drops_indexes(selected) {
         crate::definitions::indexes::flushed(core);
     }
 }

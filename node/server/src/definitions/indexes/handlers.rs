@@ -16,8 +16,6 @@ use crate::route::{DOWN, READ_ONLY};
 use crate::search::NEEDS_INGRESS;
 use crate::storage::LOADING;
 
-const FOREIGN_REPLICA: Error =
-    Error::new("ERR a transaction or a script cannot change an index while a replica is Redis or Valkey");
 const CANNOT_SAVE: Error = Error::new("MISCONF indexes.ledger cannot be written. See the log.");
 
 /// FT.CREATE, FT.ALTER, FT.DROPINDEX once its documents are gone, FT.ALIASADD, FT.ALIASUPDATE, FT.ALIASDEL
@@ -60,7 +58,6 @@ pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
         _ if core.env.process().core_count() > 1 && !core.coordinator.has_all() => return Err(NEEDS_INGRESS),
         _ if core.loading.is_loading() && !core.alignment.indexes.has_loaded => return Err(LOADING),
         _ if core.shared.indexes.lock().saves.has_failed() => return Err(CANNOT_SAVE),
-        _ if !call.may_block && has_foreign_replica(&core.cluster) => return Err(FOREIGN_REPLICA),
         "ft.create" if call.client.db() != 0 => return Err(Error::new("Cannot create index on db != 0")),
         "ft.dropindex" if args.len() > 3 || args.len() == 3 && !args[2].is_empty() && !args.is(2, "dd") => {
             return Err(Error::text(format!("Unknown argument `{}`", shown(args[args.len() - 1]))));
@@ -86,12 +83,6 @@ pub fn is_left_to_masters(cluster: &Cluster, command: CommandRef, refusal: &Erro
         && *refusal == READ_ONLY
         && cluster.myself().is_replica()
         && cluster.process_votes() > 0
-}
-
-/// A replica that does not know a command discards its whole transaction, with the writes to keys.
-fn has_foreign_replica(cluster: &Cluster) -> bool {
-    let foreign = cluster.nodes().filter(|node| node.takes_calls() == Some(false) && node.process.is_none());
-    foreign.filter_map(|node| cluster.node(node.master?)).any(|master| master.is_myself() || master.sibling)
 }
 
 /// FT._LIST [DEFINITIONS]
