@@ -160,7 +160,7 @@ impl Cluster {
     }
 
     /// Whether the masters of most shards are reachable and pass `test`.
-    pub(crate) fn most_masters(&self, test: impl Fn(&Node) -> bool) -> bool {
+    pub fn most_masters(&self, test: impl Fn(&Node) -> bool) -> bool {
         if self.config.is_group {
             let reached = self.nodes().filter(|node| node.is_voter() && !node.is_unreachable() && test(node));
             return reached.count() >= self.quorum();

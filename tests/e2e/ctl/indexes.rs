@@ -8,7 +8,7 @@ use kit::{Client, Process, Value, ringmaster, wait_until};
 use super::{machine, text};
 use crate::nodes::Implementation::{Ours, Valkey};
 use crate::nodes::attach;
-use crate::one_server::{Server, expect};
+use crate::one_server::{Server, expect, next, send};
 
 const PATIENT: [&str; 4] = ["--appendonly", "yes", "--cluster-node-timeout", "20000"];
 
@@ -56,12 +56,17 @@ fn a_machine_that_joins_or_was_down_gets_all_changes_and_undoes_none() {
     old.kill();
     new.restart(&[]).unwrap();
     let mut client = Client::connect(new.port);
-    expect(&mut client, "CONFIG SET cluster-node-timeout 100", "+OK");
-    wait_until("it is cut off", || {
-        client.info("loading") == "0" && client.line("CLUSTER INFO").text().contains("state:fail")
-    });
-    expect(&mut client, "FT.ALTER gone SCHEMA ADD c TAG", "-CLUSTERDOWN");
-    expect(&mut client, "CONFIG SET cluster-node-timeout 20000", "+OK");
+    wait_until("it has loaded", || client.info("loading") == "0");
+    let changes = [
+        "FT.ALTER gone SCHEMA ADD c TAG",
+        "FT.DROPINDEX kept",
+        "FT.DROPINDEX now DD",
+        "FT.ALIASUPDATE now gone",
+        "MULTI;FT.CREATE more SCHEMA a TAG;EXEC",
+    ];
+    send(&mut client, &changes.join(";"));
+    let replies = [(); 7].map(|()| next(&mut client)).join(";");
+    assert_eq!(replies.matches("CLUSTERDOWN").count(), changes.len(), "{replies}");
     old.restart(&[]).unwrap();
     all_get(&[&old, &new], "FT.CREATE kept SCHEMA a TAG b TEXT;FT.ALIASADD now kept");
     define(&old, "FLUSHALL");

@@ -217,6 +217,9 @@ impl Core {
         if self.searches.holds_back(command, || self.env.bus_now()) {
             return self.turn_away(client, command, Obstacle::Later);
         }
+        if let Err(obstacle) = indexes::admit(self, client, command, is_exec(command)) {
+            return self.turn_away(client, command, obstacle);
+        }
         let next = if client.is_ingress() || command.is_search() || command.is_definition() {
             ingress::run_request(self, client, command, args, slot)
         } else {

@@ -5,12 +5,13 @@
 //! ledger is empty. So nothing needs to remember who has missed a change.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
 use ::search::ledger::Extract;
 use base::{NODE_ID_LEN, NodeId};
+use cluster::Node;
 use runtime::executor;
 
 use super::{conform, file, update_standing};
@@ -22,9 +23,19 @@ const PERIOD_MS: u64 = 1000;
 /// The least time between two rounds of a core, and between two attempts.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a process is waited for.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 const ATTEMPTS: usize = 3;
-const NO_ENTRIES: u64 = u64::MAX;
+pub(super) const NO_ENTRIES: u64 = u64::MAX;
+
+/// The nodes of the reachable processes whose ledgers are merged. The tasks for these processes hold it until they end.
+#[derive(Default)]
+pub(super) struct Round(RefCell<BTreeSet<NodeId>>);
+
+impl Round {
+    pub(super) fn has_merged(&self, node: &Node) -> bool {
+        self.0.borrow().contains(&node.id)
+    }
+}
 
 /// The rounds that no client waits for.
 #[derive(Default)]
@@ -61,7 +72,7 @@ pub fn hurry(core: &mut Core) {
     if !std::mem::replace(&mut rounds.has_task, true) {
         core.spawn(async move |core| {
             while std::mem::take(&mut core.borrow_mut().alignment.indexes.rounds.is_due) {
-                begin_round(&core, NO_ENTRIES);
+                begin_round(&core, NO_ENTRIES, &Rc::default());
                 settle(&core).await;
                 executor::sleep(PAUSE).await;
             }
@@ -72,35 +83,39 @@ pub fn hurry(core: &mut Core) {
 
 /// Waits until the changes after a position are on disk, here and in each process that answers.
 pub(super) async fn publish(core: &Rc<RefCell<Core>>, since: u64) {
-    let awaited = begin_round(core, since);
+    let round = Rc::default();
+    begin_round(core, since, &round);
     file::save(core).await;
-    while Rc::strong_count(&awaited) > 1 {
+    while Rc::strong_count(&round) > 1 {
         executor::sleep(Duration::from_millis(1)).await;
     }
 }
 
-/// Starts a task for each process. Those for the reachable ones hold the result until they end.
-fn begin_round(core: &Rc<RefCell<Core>>, since: u64) -> Rc<()> {
-    let (borrowed, awaited, mut processes) = (core.borrow(), Rc::new(()), BTreeMap::<_, Vec<_>>::new());
+/// Starts a task for each process that the `round` lacks.
+pub(super) fn begin_round(core: &Rc<RefCell<Core>>, since: u64, round: &Rc<Round>) {
+    let (borrowed, mut processes) = (core.borrow(), BTreeMap::<_, Vec<_>>::new());
     for node in borrowed.cluster.nodes().filter(|node| !node.is_myself() && !node.sibling) {
-        if node.takes_calls() == Some(true) {
+        if node.takes_calls() == Some(true) && !round.has_merged(node) {
             processes.entry(node.process.ok_or(node.id)).or_default().push((node.is_unreachable(), node.id));
         }
     }
     for mut nodes in processes.into_values() {
         nodes.sort_unstable();
-        let (core, awaited) = (core.clone(), (!nodes[0].0).then(|| awaited.clone()));
+        let (core, awaited) = (core.clone(), (!nodes[0].0).then(|| round.clone()));
         executor::spawn_local(async move {
             // A core may not know this node yet, or the lane may be that of an earlier start.
             for (_, node) in nodes.iter().cycle().take(if awaited.is_some() { ATTEMPTS } else { 1 }) {
-                if compare(&core, *node, since).await != Err(Failure::Lost) {
+                let outcome = compare(&core, *node, since).await;
+                if let (Ok(()), Some(round)) = (&outcome, &awaited) {
+                    round.0.borrow_mut().extend(nodes.iter().map(|(_, id)| *id));
+                }
+                if outcome != Err(Failure::Lost) {
                     break;
                 }
                 executor::sleep(PAUSE).await;
             }
         });
     }
-    awaited
 }
 
 async fn compare(core: &RefCell<Core>, node: NodeId, since: u64) -> Result<(), Failure> {

@@ -9,10 +9,10 @@ use commands::table::CommandRef;
 use commands::{CommandResult, Error};
 use resp::Reply;
 
-use super::{conform, exchange, replay};
+use super::{conform, exchange, majority, replay};
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::route::{DOWN, READ_ONLY};
+use crate::route::READ_ONLY;
 use crate::search::NEEDS_INGRESS;
 use crate::storage::LOADING;
 
@@ -52,7 +52,7 @@ pub fn define(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// The rules that hold only for clients.
-pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
+pub fn check(core: &mut Core, call: &Call<'_>) -> CommandResult {
     let args = call.args;
     let cost = match call.command.name {
         _ if core.env.process().core_count() > 1 && !core.coordinator.has_all() => return Err(NEEDS_INGRESS),
@@ -65,14 +65,13 @@ pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
         "ft.create" if core.data.indexes().names().all(|name| name != args[1]) => {
             Definition::parse_new(args).map(drop)
         }
-        // It would publish the whole of a definition that may have been replaced or dropped meanwhile.
-        "ft.alter" if !core.cluster.is_ok() && !core.shared.indexes.lock().is_alone() => return Err(DOWN),
         "ft.alter" => {
             core.data.indexes().get(args[1]).map_or(Ok(()), |old| old.definition().check_alteration(args))
         }
         _ => Ok(()),
     };
-    cost.map_err(|why| Error::text(why.0))
+    cost.map_err(|why| Error::text(why.0))?;
+    majority::check_script(core)
 }
 
 /// Whether the masters beside a replica decide on a command that it would refuse. A change of an index has no key, so no

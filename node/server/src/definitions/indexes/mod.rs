@@ -6,13 +6,14 @@
 //!
 //! - This file: the ledger of the process, and when a core acts.
 //! - `conform`: from the ledger to the indexes of a core, and back.
-//! - `handlers`: the commands of clients. `replay`: what comes from files and masters.
+//! - `handlers`: the commands of clients. `majority`: when they may run. `replay`: what comes from files and masters.
 //! - `exchange`: the calls between processes. `file`: `indexes.ledger`.
 
 mod conform;
 mod exchange;
 mod file;
 mod handlers;
+mod majority;
 mod replay;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use runtime::allocator;
 pub use self::conform::run as conform;
 pub use self::exchange::{hurry, serve};
 pub use self::handlers::{check, define, is_left_to_masters, list};
+pub use self::majority::admit;
 pub use self::replay::{files_loaded, flushed, import, install};
 use crate::core::Core;
 
@@ -118,6 +120,7 @@ pub(super) struct Progress {
     standing: Option<Standing>,
     heard: Vec<replay::Heard>,
     rounds: exchange::Rounds,
+    verdict: majority::Verdict,
 }
 
 impl super::Alignment {

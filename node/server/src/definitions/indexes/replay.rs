@@ -128,8 +128,10 @@ pub fn flushed(core: &mut Core) {
         return hear(core, Heard::Flush);
     }
     update_standing(core);
+    // The successor of a master brings its keys back.
+    let has_slots = core.cluster.myself().is_voter() && !core.cluster.may_be_replaced();
     core.shared.indexes.change(|state| {
-        if core.cluster.myself().is_voter() || state.is_alone() && state.owners.is_empty() {
+        if has_slots || state.is_alone() && state.owners.is_empty() {
             state.ledger.keep_only(&[], core.env.now_ms());
         }
     });
