@@ -147,3 +147,22 @@ fn cursors_and_hybrid_searches_span_processes() {
     drop(new);
     expect(sibling, &read, "*[*[:60, *[n, 59]], :0]");
 }
+
+#[test]
+fn a_deletion_spares_the_index_that_takes_its_name() {
+    let (old, new) = start();
+    let [first, _, other, _] = &mut nodes(&old, &new);
+    expect(first, "HSET b n 1;FT.CREATE j PREFIX 1 x SCHEMA n TAG", "+OK");
+    // This makes the deletion wait for the other process.
+    split(first, other);
+    await_count(&old, &new, 1);
+    new.freeze();
+    let deleter = &mut old.core(0);
+    send(deleter, "FT.DROPINDEX j DD");
+    first.wait_for_blocked(1);
+    expect(&mut old.client(), "MULTI;FT.DROPINDEX j;FT.CREATE j SCHEMA n TAG;EXEC", "*[+OK, +OK]");
+    new.thaw();
+    let reply = next(deleter);
+    assert!(reply.starts_with("-ERR the index was changed"), "{reply}");
+    expect(first, "EXISTS b", ":1");
+}

@@ -1,9 +1,12 @@
 //! FT.DROPINDEX with DD. The parts first delete the documents, and then the index is dropped as without DD. So the command
 //! can be repeated if it is interrupted.
 
+use std::sync::Arc;
+
+use ::search::Definition;
 use base::Slot;
 use commands::table::{self, CommandRef, ServerCommand};
-use commands::{Args, CommandResult, Error};
+use commands::{Args, CommandResult, Error, Origin};
 use resp::Reply;
 
 use crate::client::call::Call;
@@ -13,8 +16,19 @@ use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::definitions::indexes;
 use crate::ingress;
+use crate::route::READ_ONLY;
 use crate::scripts::with_internal_client;
 use crate::search::query::{Finish, gather};
+
+pub(super) const REPLACED: Error =
+    Error::new("ERR the index was changed meanwhile, and is not dropped. Its documents may be deleted.");
+const DEMOTED: Error =
+    Error::new("ERR a master became a replica, and the index is not dropped. Its documents may be deleted.");
+
+/// The reply to a deletion that has begun. Clients take READONLY to mean that nothing was written.
+pub(super) fn late_error(error: Error) -> Error {
+    if error == READ_ONLY { DEMOTED } else { error }
+}
 
 /// FT.DROPINDEX index [DD]
 pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
@@ -24,11 +38,11 @@ pub fn drop_index(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         indexes::conform(core);
     }
     if let Some(index) = core.data.indexes().get(args[1]).filter(|_| deletes) {
+        let definition = Arc::clone(index.definition());
         indexes::check(core, call)?;
-        let name = index.definition().name().to_vec();
-        let commands = vec![vec![command.name.into(), name, b"DD".to_vec()]];
+        let commands = vec![vec![command.name.into(), definition.name().to_vec(), b"DD".to_vec()]];
         if call.may_block {
-            return gather(core, call, commands, Finish::DropIndex);
+            return gather(core, call, commands, Finish::DropIndex(definition));
         }
         gather(core, call, commands, Finish::Nothing)?;
     }
@@ -47,23 +61,37 @@ fn drop_definition(
     indexes::define(core, &mut Call { client, kind, command, args, may_block, part: None })
 }
 
+fn admit(
+    core: &mut Core,
+    command: CommandRef,
+    definition: &Definition,
+    context: ExecContext,
+) -> Result<(), Obstacle> {
+    // The masters have deleted the documents, so it does not matter if this process has only replicas by now.
+    let (context, name) = (ExecContext { origin: Origin::Node, ..context }, definition.name());
+    let demand = Demand::request(command, command.flags);
+    ingress::admit_across_cores(core, demand, &Args::new(&[b"FT.DROPINDEX", name]), context)?;
+    indexes::conform(core);
+    let is_replaced =
+        core.data.indexes().get(name).is_some_and(|it| it.definition().command != definition.command);
+    if is_replaced { Err(Obstacle::State(REPLACED)) } else { Ok(()) }
+}
+
 /// Drops the index as a new request of the blocked client would, and answers it. Returns false if that must wait.
 pub(super) fn drop_later(
     core: &mut Core,
     command: CommandRef,
-    name: &[u8],
+    definition: &Definition,
     context: ExecContext,
 ) -> Result<bool, Error> {
     if core.begin_cross_core(true).is_err() {
         return Ok(false);
     }
-    let demand = Demand::request(command, command.flags);
-    if let Err(obstacle) =
-        ingress::admit_across_cores(core, demand, &Args::new(&[b"FT.DROPINDEX", name]), context)
-    {
+    if let Err(obstacle) = admit(core, command, definition, context) {
         core.end_cross_core(true);
         return if let Obstacle::Later = obstacle { Ok(false) } else { Err(obstacle.into_error()) };
     }
+    let name = definition.name();
     let Some(mut client) = core.clients.take(context.session) else {
         let run = |core: &mut Core, client: &mut Client| drop_definition(core, client, command, name, false);
         let outcome = with_internal_client(core, &mut Reply::default(), context, run);

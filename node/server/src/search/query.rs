@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ::acl::User;
-use ::search::{Command, Fault, Fusion, Opening, Results, Task, shown};
+use ::search::{Command, Definition, Fault, Fusion, Opening, Results, Task, shown};
 use base::NodeId;
 use base::probe::{self, Mark};
 use commands::table::{self, CommandRef};
@@ -44,7 +44,7 @@ pub(super) enum Finish {
     Aggregate(Box<cursors::Packing>),
     ReadCursor(Box<cursors::Reading>),
     /// It answers the client itself.
-    DropIndex,
+    DropIndex(Arc<Definition>),
 }
 
 pub(super) struct Query {
@@ -166,7 +166,7 @@ impl Query {
         let is_awaited = core.clients.is_current(self.context.session);
         // A deletion is not left half done.
         let outcome = if is_awaited || self.command.has(table::WRITE) {
-            self.work(core, slice)
+            self.work(core, slice).map_err(deletion::late_error)
         } else {
             Ok(Status::Ended)
         };
@@ -233,7 +233,7 @@ impl Query {
                 .map_err(|error| Error::text(error.0)),
             Finish::Aggregate(packing) => packing.write(core, &mut results[0], reply, goes_on),
             Finish::ReadCursor(reading) => reading.write(core, reply, goes_on),
-            Finish::DropIndex => deletion::drop_later(core, self.command, &self.commands[0][1], self.context),
+            Finish::DropIndex(index) => deletion::drop_later(core, self.command, index, self.context),
         }
     }
 
@@ -274,6 +274,9 @@ impl Query {
             core.data.indexes().get(words[1]).ok_or_else(|| lasting(no_such_index(command, words[1])))?;
         let (definition, args) = (index.definition().clone(), &Args::new(&words));
         // The name may stand for another index by now.
+        if matches!(&self.finish, Finish::DropIndex(meant) if meant.command != definition.command) {
+            return Err(lasting(deletion::REPLACED));
+        }
         if self.context.user.is_some() && !access::permits(&self.user, command, args, &definition) {
             return Err(lasting(Error::new("NOPERM No permissions to access a key")));
         }
