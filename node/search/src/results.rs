@@ -84,6 +84,13 @@ impl Collector {
         }
     }
 
+    /// Frees a hit or a row with each step.
+    pub fn into_remains(mut self) -> impl Iterator<Item = ()> {
+        let hits = self.nearest.into_iter().map(drop).chain(self.shown.into_iter().map(drop));
+        hits.chain(self.merge.take_remains())
+            .chain(self.pipeline.into_iter().flat_map(Pipeline::into_remains))
+    }
+
     /// Returns false if there is none.
     fn take_hit(&mut self, task: &Task) -> Result<bool> {
         let Some(Found { key, content: (later_rank, score, row), .. }) =
@@ -167,6 +174,15 @@ enum Body {
 }
 
 impl Results {
+    /// Frees a result with each step.
+    pub fn into_remains(mut self) -> impl Iterator<Item = ()> {
+        std::iter::from_fn(move || match &mut self.body {
+            Body::Page { shown, .. } | Body::Tags(shown) => shown.pop_front().map(drop),
+            Body::Rows(rows) => rows.pop_front().map(drop),
+            Body::Summary(_) => None,
+        })
+    }
+
     /// Takes the first result of FT.SEARCH.
     pub(crate) fn next_document(&mut self) -> Option<Shown> {
         if let Body::Page { shown, .. } = &mut self.body { shown.pop_front() } else { None }

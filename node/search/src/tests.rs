@@ -197,6 +197,11 @@ fn steps_of_an_aggregation() {
         ),
         ("LOAD 1 @__key GROUPBY 0 REDUCE FIRST_VALUE 4 @__key BY @n DESC AS k", "1 k b"),
         ("GROUPBY 0 REDUCE COUNT 0 AS c FILTER @n>1", "Property `n` not loaded nor in pipeline"),
+        (
+            "GROUPBY 0 REDUCE AVG 1 @g AS a REDUCE MIN 1 @g AS m REDUCE QUANTILE 2 @g 0.5 AS q",
+            "1 a 0 m 0 q 0",
+        ),
+        ("GROUPBY 0 REDUCE QUANTILE 2 @n 0.5 AS q REDUCE COUNT_DISTINCT 1 @n AS d", "1 q 1 d 3"),
         ("WITHOUTCOUNT", "ERR WITHOUTCOUNT is not supported"),
     ] {
         assert_eq!(shop.ask(&format!("FT.AGGREGATE i * {steps}")), reply);

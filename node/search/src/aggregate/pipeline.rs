@@ -218,6 +218,10 @@ impl Pipeline {
         let row = match &stages[self.ended] {
             Stage::Group(keys, reducers) => {
                 self.total = None;
+                let states = held.groups.values_mut().next().into_iter().flatten();
+                if reducers.iter().zip(states).any(|(reducer, state)| reducer.shed(state)) {
+                    return Ok(true);
+                }
                 held.groups.pop_first().map(|(group, states)| {
                     let reduced = reducers
                         .iter()
@@ -238,6 +242,15 @@ impl Pipeline {
             Stage::Apply(..) | Stage::Filter(_) => None,
         };
         row.map_or(Ok(false), |row| self.push(maxmemory, stages, self.ended + 1, row).map(|()| true))
+    }
+
+    /// Frees a row or a value with each step.
+    pub(crate) fn into_remains(self) -> impl Iterator<Item = ()> {
+        self.held.into_iter().flat_map(|Held { groups, sorted, rows, .. }| {
+            let group = |states: Vec<_>| states.into_iter().flat_map(Accumulator::into_remains).chain([()]);
+            let rows = sorted.into_iter().map(|ranked| ranked.row).chain(rows);
+            groups.into_values().flat_map(group).chain(rows.map(drop))
+        })
     }
 
     /// When the work is done: the number of rows before LIMIT, and those of the reply.

@@ -41,6 +41,13 @@ pub(super) struct Accumulator {
     first: Option<Box<(Scalar, Scalar)>>,
 }
 
+impl Accumulator {
+    /// Frees a value with each step.
+    pub(super) fn into_remains(self) -> impl Iterator<Item = ()> {
+        self.distinct.into_iter().map(drop)
+    }
+}
+
 impl Reducer {
     /// After the word REDUCE.
     pub(super) fn parse(words: &mut Words<'_>) -> Result<Reducer> {
@@ -117,12 +124,16 @@ impl Reducer {
         0
     }
 
+    /// Counts and frees some values of COUNT_DISTINCT. Returns whether that must be repeated before [`Reducer::finish`].
+    pub(super) fn shed(&self, state: &mut Accumulator) -> bool {
+        matches!(self.function, Function::CountDistinct)
+            && (0..256).all(|_| state.distinct.pop_first().map(|_| state.count += 1).is_some())
+    }
+
     pub(super) fn finish(&self, mut state: Accumulator) -> Scalar {
-        state.numbers.sort_unstable_by(f64::total_cmp);
-        let (numbers, len) = (&state.numbers, state.numbers.len() as f64);
+        let (len, numbers) = (state.numbers.len() as f64, &mut state.numbers);
         Scalar::Number(match self.function {
-            Function::Count => state.count as f64,
-            Function::CountDistinct => state.distinct.len() as f64,
+            Function::Count | Function::CountDistinct => state.count as f64,
             Function::Sum | Function::Min | Function::Max => state.number,
             Function::Average => state.number / state.count.max(1) as f64,
             Function::Deviation => {
@@ -130,8 +141,10 @@ impl Reducer {
                 (numbers.iter().map(|number| (number - mean).powi(2)).sum::<f64>() / (len - 1.0).max(1.0))
                     .sqrt()
             }
+            Function::Quantile(_) if numbers.is_empty() => 0.0,
             Function::Quantile(share) => {
-                numbers.get(((share * len).ceil() as usize).saturating_sub(1)).copied().unwrap_or(f64::NAN)
+                let at = ((share * len).ceil() as usize).saturating_sub(1);
+                *numbers.select_nth_unstable_by(at, f64::total_cmp).1
             }
             Function::List => return Scalar::List(state.distinct.into_iter().collect()),
             Function::First(_) => return state.first.map_or(Scalar::Null, |first| first.1),

@@ -372,6 +372,11 @@ impl Job {
         Ok(())
     }
 
+    /// Frees a hit with each step.
+    pub(crate) fn into_remains(self) -> impl Iterator<Item = ()> {
+        self.hits.into_iter().map(drop)
+    }
+
     /// The hits that cannot be displaced any more on this core.
     pub(crate) fn take_hits(&mut self) -> Vec<Hit> {
         if self.keeps.is_some() && !self.is_done {

@@ -104,6 +104,11 @@ impl Merge {
         Ok(())
     }
 
+    /// Frees a run with each step.
+    pub fn take_remains(&mut self) -> impl Iterator<Item = ()> + use<> {
+        std::mem::take(&mut self.runs).into_iter().map(drop)
+    }
+
     /// Whether the next hit is not known before another round.
     pub fn needs_round(&self) -> bool {
         self.sum.has_more && (self.wanted.is_some() || self.runs.is_empty())

@@ -69,6 +69,12 @@ impl Work {
         }
     }
 
+    /// Frees a hit with each step.
+    pub fn take_remains(&mut self) -> impl Iterator<Item = ()> + use<> {
+        let kept = self.job.take().map(Job::into_remains);
+        std::mem::take(&mut self.hits).into_iter().map(drop).chain(kept.into_iter().flatten())
+    }
+
     fn find(
         &mut self,
         order: &mut Order,

@@ -94,6 +94,10 @@ impl Attempt {
         }
     }
 
+    pub(super) fn give_up(mut self, core: &mut Core) {
+        self.rounds.end(core, self.collector.into_remains());
+    }
+
     /// Returns the order that must follow at once.
     fn take(&mut self, core: &Core, mut report: Report) -> Result<Option<Order>, Fault> {
         if !std::mem::replace(&mut self.has_checked_slots, true) {

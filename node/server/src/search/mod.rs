@@ -53,6 +53,7 @@ pub struct Searches {
     served: VecDeque<Box<served::Served>>,
     parts: VecDeque<Box<part::Part>>,
     held: VecDeque<part::HeldReport>,
+    remains: VecDeque<Box<slices::Remains>>,
     pins: slots::Pins,
     /// One of them can go on in the next iteration.
     has_news: bool,
@@ -63,7 +64,7 @@ pub struct Searches {
 impl Searches {
     #[inline]
     fn is_idle(&self) -> bool {
-        self.queries.len() + self.served.len() + self.parts.len() + self.held.len() == 0
+        self.queries.len() + self.served.len() + self.parts.len() + self.held.len() + self.remains.len() == 0
             && !self.pins.has_waiting_move()
     }
 }

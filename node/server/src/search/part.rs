@@ -163,7 +163,7 @@ impl Part {
 
     fn end(&mut self, core: &mut Core) {
         core.searches.pins.count -= usize::from(self.has_pin);
-        self.exempt.end(core);
+        self.exempt.end_after(core, self.work.take_remains());
     }
 
     /// Works on its order, and reports when that is done.

@@ -191,8 +191,9 @@ impl Query {
     }
 
     fn end(&mut self, core: &mut Core) {
-        self.attempt.take().into_iter().for_each(|mut attempt| attempt.rounds.end(core));
-        self.exempt.end(core);
+        self.attempt.take().into_iter().for_each(|attempt| attempt.give_up(core));
+        self.exempt
+            .end_after(core, std::mem::take(&mut self.results).into_iter().flat_map(Results::into_remains));
     }
 
     fn work(&mut self, core: &mut Core, slice: Slice) -> Result<Status, Error> {
@@ -309,10 +310,10 @@ impl Query {
         let first = Retry { count: 0, next_ms: 0, last_ms: now_ms + PATIENCE_MS, targets: Vec::new() };
         let retry = self.retry.get_or_insert(first);
         if let Some(mut attempt) = self.attempt.take() {
-            attempt.rounds.end(core);
             if !attempt.targets.is_empty() {
-                retry.targets = attempt.targets;
+                retry.targets = std::mem::take(&mut attempt.targets);
             }
+            attempt.give_up(core);
         }
         // Nothing changes within a transaction, but the second attempt can search split slots.
         if !fault.may_pass || now_ms >= retry.last_ms || self.asker == Asker::Transaction && retry.count > 0 {

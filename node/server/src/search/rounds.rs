@@ -181,14 +181,14 @@ impl Rounds {
         Ok(())
     }
 
-    /// Ends the parts that are left.
-    pub(super) fn end(&mut self, core: &mut Core) {
+    /// Ends the parts that are left, and frees the `remains` of their reports.
+    pub(super) fn end(&mut self, core: &mut Core, remains: impl Iterator<Item = ()> + 'static) {
         let order = Order { step: Step::Cancel, ..Order::default() };
         let (request, timeout) = (self.request(Some(&order)), Duration::from_millis(SILENCE_MS));
         self.peers.drain(..).for_each(|peer| send(core, peer.node, &request, timeout, peer.sign));
         if std::mem::take(&mut self.has_parts) {
             part::begin_round(core, &self.inquiry, order);
         }
-        self.exempt.end(core);
+        self.exempt.end_after(core, remains);
     }
 }

@@ -106,7 +106,7 @@ impl Served {
             self.rounds.exempt.add(core, bytes);
         }
         if is_over {
-            self.rounds.end(core);
+            self.rounds.end(core, self.merge.take_remains());
             return Status::Ended;
         }
         wake_in(core, left_ms);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use ::search::Fault;
 use base::probe;
 use runtime::clock::TscInstant;
-use runtime::executor;
+use runtime::{allocator, executor};
 
 use crate::core::Core;
 use crate::search::Searches;
@@ -17,6 +17,9 @@ use crate::search::served::Served;
 
 /// How long the parts of a core work at a time, in nanoseconds. Merging gets as much.
 const SLICE_NS: u64 = 250_000;
+
+/// The number of results that are freed between two looks at the clock.
+const FREED_AT_ONCE: usize = 64;
 
 /// How far something has come in a slice.
 #[derive(Clone, Copy, PartialEq)]
@@ -70,6 +73,7 @@ fn advance_all(core: &mut Core) {
     let slice = Slice::new(false);
     take_turns(core, slice, |searches| &mut searches.served, Served::advance);
     take_turns(core, slice, |searches| &mut searches.queries, Query::advance);
+    take_turns(core, Slice::new(false), |searches| &mut searches.remains, Remains::advance);
     if core.searches.pins.has_waiting_move() && core.searches.pins.begin_moves(core.env.bus_now()) {
         core.resume_paused();
     }
@@ -126,6 +130,23 @@ pub(super) fn wake_in(core: &mut Core, ms: u64) {
     }
 }
 
+/// See [`Exempt::end_after`].
+pub(super) struct Remains(Box<dyn Iterator<Item = ()>>, Exempt);
+
+impl Remains {
+    fn advance(&mut self, core: &mut Core, slice: Slice) -> Status {
+        let (Remains(steps, exempt), mut goes_on) = (self, slice.timer());
+        while let (Some(()), bytes) = allocator::measure_allocation(|| steps.nth(FREED_AT_ONCE)) {
+            exempt.add(core, bytes);
+            if !goes_on() {
+                return Status::Paused;
+            }
+        }
+        exempt.end(core);
+        Status::Ended
+    }
+}
+
 /// Memory of a search on this core, in bytes. It causes no evictions: a read must not evict the keys that it is reading.
 #[derive(Default)]
 pub(super) struct Exempt(u64);
@@ -138,6 +159,15 @@ impl Exempt {
 
     pub(super) fn take_over(&mut self, other: Exempt) {
         self.0 += other.0;
+    }
+
+    /// Ends when the `steps` have freed what a search has left. That takes slices if it was given up with many results.
+    pub(super) fn end_after(&mut self, core: &mut Core, mut steps: impl Iterator<Item = ()> + 'static) {
+        if steps.nth(probe::limit(FREED_AT_ONCE, 0)).is_none() {
+            return self.end(core);
+        }
+        core.searches.remains.push_back(Box::new(Remains(Box::new(steps), mem::take(self))));
+        core.scheduler.keep_awake();
     }
 
     pub(super) fn end(&mut self, core: &mut Core) {
