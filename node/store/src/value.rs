@@ -156,10 +156,10 @@ macro_rules! define_value_ref {
                 }
             }
 
-            pub(crate) fn memory_bytes(self) -> usize {
+            pub(crate) fn measure(self, more_samples: &mut usize) -> usize {
                 match self {
                     ValueRef::String(value) => string::memory_bytes(value),
-                    $(ValueRef::$name(value) => value.memory_bytes(),)*
+                    $(ValueRef::$name(value) => value.measure(more_samples),)*
                 }
             }
 

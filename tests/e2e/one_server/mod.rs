@@ -9,6 +9,7 @@ mod health;
 mod import;
 mod introspection;
 mod migrate;
+mod moved_memory;
 mod open_slots;
 mod order;
 mod permissions;

@@ -271,14 +271,19 @@ pub fn collect_moving_slots(core: &mut Core, cores: &[u16]) {
     }
 }
 
-/// The memory of tables that go to another core, in bytes. With many keys it is an estimate.
+/// The memory of tables that go to another core, in bytes. With many keys or huge values it is an estimate.
 fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>) -> isize {
     const MEASURED_KEYS: usize = 16 * 1024;
+    // More would hold the clients of this core for too long.
+    let (mut more_samples, mut may_copy) = (16 * 1024, 4 << 20);
     let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
     let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
     let keys: usize = tables
         .iter_mut()
-        .map(|(_, _, table)| table.memory_usage(samples(table)) + table.spare_bytes(samples(table)))
+        .map(|(_, _, table)| {
+            table.memory_usage(samples(table), &mut more_samples)
+                + table.unshare(samples(table), &mut may_copy)
+        })
         .sum();
     allocator::bytes_of(tables) + keys as isize
 }

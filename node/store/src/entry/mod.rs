@@ -325,6 +325,11 @@ impl<'a> EntryRef<'a> {
 
     /// Total memory in bytes, as returned by MEMORY USAGE. May visit all parts of a collection.
     pub fn memory_usage(self) -> usize {
-        slab::footprint(self.raw.shape().size()) + self.value().memory_bytes()
+        self.measure(&mut 0)
+    }
+
+    /// See [`ValueType::measure`](crate::ValueType::measure).
+    pub(crate) fn measure(self, more_samples: &mut usize) -> usize {
+        slab::footprint(self.raw.shape().size()) + self.value().measure(more_samples)
     }
 }

@@ -114,13 +114,20 @@ impl Entry {
         self.edit_short(len, edit)
     }
 
-    /// The room that [`Entry::edit_bytes`] has reserved beyond a long string. A shared blob does not tell.
-    pub(crate) fn spare_bytes(&mut self) -> usize {
+    /// Returns the room that [`Entry::edit_bytes`] has reserved beyond a long string.
+    ///
+    /// A shared blob does not tell, and its other holder may be the one to free it. So it is left to that holder, and the
+    /// entry gets a copy, if it `may_copy` so many more bytes.
+    pub(crate) fn unshare(&mut self, may_copy: &mut usize) -> usize {
         if self.raw.flags().form() != Form::Blob {
             return 0;
         }
         // SAFETY: `self` is borrowed exclusively, and the payload of this form is a `Bytes`.
         let blob: &mut Bytes = unsafe { self.raw.payload().as_mut() };
+        if !blob.is_unique() && blob.len() <= *may_copy {
+            *may_copy -= blob.len();
+            *blob = Bytes::copy_from_slice(blob);
+        }
         let owned = mem::take(blob).try_into_mut();
         let spare = owned.as_ref().map_or(0, |bytes| footprint(bytes.capacity()) - footprint(bytes.len()));
         *blob = owned.map_or_else(|shared| shared, BytesMut::freeze);

@@ -55,19 +55,22 @@ impl SlotTable {
     }
 
     /// Estimated memory in bytes of the keys and their table. Measures `looks` keys and assumes the same
-    /// average for the others.
-    pub fn memory_usage(&self, looks: usize) -> usize {
-        let seen: usize = self.iter().take(looks).map(EntryRef::memory_usage).sum();
+    /// average for the others. `more_samples` are for the elements of hashes and sets.
+    pub fn memory_usage(&self, looks: usize, more_samples: &mut usize) -> usize {
+        let seen: usize = self.iter().take(looks).map(|entry| entry.measure(more_samples)).sum();
         self.table.memory_bytes() + seen * self.len() / self.len().clamp(1, looks.max(1))
     }
 
-    /// What [`SlotTable::memory_usage`] leaves out: the room for long strings to grow. It is estimated in the same way.
-    pub fn spare_bytes(&mut self, looks: usize) -> usize {
+    /// Before the table goes to another core: copies up to `may_copy` bytes of the strings that it shares. Returns what
+    /// [`SlotTable::memory_usage`] leaves out, estimated in the same way: the room for long strings to grow.
+    pub fn unshare(&mut self, looks: usize, may_copy: &mut usize) -> usize {
         let long =
             self.table.iter().take(looks).filter(|entry| matches!(entry.string(), Some(StrRef::Blob(_))));
         let keys: Vec<Vec<u8>> = long.map(|entry| entry.key().to_vec()).collect();
-        let seen: usize =
-            keys.iter().filter_map(|key| Some(self.table.get_mut(key)?.update(Entry::spare_bytes))).sum();
+        let seen: usize = keys
+            .iter()
+            .filter_map(|key| Some(self.table.get_mut(key)?.update(|entry| entry.unshare(may_copy))))
+            .sum();
         seen * self.len() / self.len().clamp(1, looks.max(1))
     }
 

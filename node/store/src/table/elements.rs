@@ -152,6 +152,15 @@ impl<T: Item> Elements<T> {
         }
     }
 
+    /// See [`ValueType::measure`](crate::ValueType::measure). It leaves at least half of the samples to other values.
+    pub(crate) fn measure(&self, more_samples: &mut usize, bytes_of: impl Fn(&T) -> usize) -> usize {
+        const SAMPLES_MIN: usize = 16;
+        let count = self.len().min(SAMPLES_MIN + *more_samples / 2);
+        *more_samples -= count.saturating_sub(SAMPLES_MIN);
+        let bytes: usize = self.iter().take(count).map(|item| bytes_of(&item)).sum();
+        self.memory_bytes() + bytes * self.len() / count.max(1)
+    }
+
     /// See [`ValueType::unshared_bytes`](crate::ValueType::unshared_bytes).
     pub(crate) fn unshared_bytes(&self, total: usize) -> usize {
         let State::Frozen(image) = &self.0 else { return total };

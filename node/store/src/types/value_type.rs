@@ -51,6 +51,11 @@ pub trait ValueType: Payload + Into<Value<'static>> + Clone + Send + 'static {
     /// The bytes of allocated memory, without the part inside the entry. It may be an estimate.
     fn memory_bytes(&self) -> usize;
 
+    /// The same, but an estimate may use up some of `more_samples` to be closer.
+    fn measure(&self, _more_samples: &mut usize) -> usize {
+        self.memory_bytes()
+    }
+
     /// A copy that is only read and freed; see [`frozen`](crate::frozen). Neither this call nor a later change of the
     /// value may take time or memory for each element. The positions of saving and rewriting are valid in the copy.
     fn freeze(&self) -> Self;

@@ -20,8 +20,6 @@ use super::field::{Field, field_ref};
 use crate::slab::Mover;
 use crate::table::{Cursor, Elements, Item as _, Lookup, Table};
 
-/// Number of fields used to estimate the memory of all fields.
-const MEMORY_SAMPLES: usize = 16;
 /// Estimated bytes per element of `order`: two words, plus the unused space of a B-tree.
 const ORDER_BYTES: usize = 24;
 
@@ -59,10 +57,8 @@ impl Large {
         self.fields.len()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        let samples = self.fields.iter().take(MEMORY_SAMPLES);
-        let (count, bytes) = samples.fold((0, 0), |(count, sum), field| (count + 1, sum + field.allocated()));
-        let fields = self.fields.memory_bytes() + bytes * self.len() / count.max(1);
+    pub(super) fn measure(&self, more_samples: &mut usize) -> usize {
+        let fields = self.fields.measure(more_samples, |field| field.allocated());
         size_of::<Large>() + fields + self.order.len() * ORDER_BYTES
     }
 

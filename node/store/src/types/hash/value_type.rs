@@ -46,9 +46,13 @@ impl ValueType for Hash {
 
     /// For a table, this is an estimate based on some of its fields.
     fn memory_bytes(&self) -> usize {
+        self.measure(&mut 0)
+    }
+
+    fn measure(&self, more_samples: &mut usize) -> usize {
         match &self.0 {
             Form::Packed(packed) => packed.entries().memory_bytes(),
-            Form::Large(large) => large.memory_bytes(),
+            Form::Large(large) => large.measure(more_samples),
         }
     }
 

@@ -14,9 +14,6 @@ use crate::types::int::IntText;
 use crate::types::intset::IntSet;
 use crate::types::{Limits, ValueType};
 
-/// Number of members used to estimate the memory of all members.
-const MEMORY_SAMPLES: usize = 16;
-
 const DUPLICATE: ReadError = ReadError::Malformed("a set that holds something twice");
 const BAD_INTSET: ReadError = ReadError::Malformed("a malformed intset");
 
@@ -47,16 +44,14 @@ impl ValueType for Set {
 
     /// For a table, this is an estimate based on some of its members.
     fn memory_bytes(&self) -> usize {
+        self.measure(&mut 0)
+    }
+
+    fn measure(&self, more_samples: &mut usize) -> usize {
         match self {
             Set::Ints(ints) => ints.memory_bytes(),
             Set::Packed(members) => members.memory_bytes(),
-            Set::Table(table) => {
-                let (count, bytes) = table
-                    .iter()
-                    .take(MEMORY_SAMPLES)
-                    .fold((0, 0), |(count, bytes), member| (count + 1, bytes + member.allocated()));
-                size_of::<Elements<Blob>>() + table.memory_bytes() + bytes * table.len() / count.max(1)
-            }
+            Set::Table(table) => size_of::<Elements<Blob>>() + table.measure(more_samples, Blob::allocated),
         }
     }
 
