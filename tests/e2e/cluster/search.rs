@@ -187,3 +187,23 @@ fn a_deletion_spares_the_index_that_takes_its_name() {
     assert!(reply.starts_with("-ERR the index was changed") || is_passing(&reply), "{reply}");
     expect(first, "EXISTS b", ":1");
 }
+
+#[test]
+fn a_master_that_may_be_replaced_drops_no_index() {
+    let (old, new) = start();
+    let [source, _, master, replica] = &mut nodes(&old, &new);
+    let id = master.line("CLUSTER MYID").text();
+    split(source, master);
+    expect(master, &format!("CLUSTER SETSLOT 3300 NODE {id}"), "+OK");
+    wait_until("the slot has moved", || ask(source, "GET b").starts_with("-MOVED"));
+    expect(replica, &format!("CLUSTER REPLICATE {id}"), "+OK");
+    wait_until("it knows its replica", || ask(master, "CLUSTER NODES").contains("slave"));
+    drop(old);
+    expect(master, "CONFIG SET cluster-node-timeout 100 cluster-require-full-coverage no", "+OK");
+    wait_until("it is cut off", || {
+        ask(master, "CLUSTER NODES").matches(",fail").count() >= 2
+            && ask(master, "CLUSTER INFO").contains("state:fail")
+    });
+    expect(master, "FLUSHALL", "+OK");
+    expect(master, "FT._LIST", "*[i]");
+}
