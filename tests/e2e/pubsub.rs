@@ -288,3 +288,33 @@ fn subkey_notifications_name_only_the_fields_that_change() {
         }
     }
 }
+
+#[test]
+fn a_busy_core_knows_of_a_listener_once_that_has_its_confirmation() {
+    let ingress = free_ports(1);
+    let options = format!(
+        "--bootstrap yes --ingress-port {ingress} --enable-debug-command yes --notify-keyspace-events EA"
+    );
+    let server = ringmaster(3, &Vec::from_iter(options.split(' ')));
+    let mut sleeper = Client::connect(server.port);
+    let [mut listeners, mut writers] = [(); 2].map(|()| [(); 3].map(|()| Client::connect(ingress)));
+    for request in ["SUBSCRIBE __keyevent@0__:set", "CLIENT TRACKING ON BCAST"] {
+        for listener in &mut listeners {
+            // Afterwards, the first core finds the writes that its siblings have forwarded, in any order.
+            sleeper.send(b"DEBUG SLEEP 0.03\r\n");
+            listener.line("HELLO 3");
+            listener.line(request);
+            for (i, writer) in writers.iter_mut().enumerate() {
+                writer.send(format!("SET {{b}}early{i} 1\r\n").as_bytes());
+            }
+            writers.iter_mut().chain([&mut sleeper]).for_each(|client| drop(client.read()));
+            sleeper.line("SET {b}last 1");
+            let mut heard = String::new();
+            while !heard.contains("last") {
+                heard += &listener.read().expect("a message").to_string();
+            }
+            assert_eq!(heard.matches("early").count(), 3, "{request}: {heard}");
+            listener.line("RESET");
+        }
+    }
+}

@@ -358,7 +358,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.0.0",
         summary: "Begins or ends messages about keys that change, for a cache of the client's own.",
-        cross_core: CrossCore::ExclusiveWith("redirect"),
+        cross_core: CrossCore::ExclusiveWith(&["redirect", "bcast"]),
         run: Run::Server(ServerCommand::ClientTracking),
         ..ROW
     },

@@ -40,8 +40,8 @@ pub enum CrossCore {
     Exclusive,
     /// It has a part on each core of the cluster. Only within a transaction or a script are all cores held.
     Search,
-    /// Like [`CrossCore::Exclusive`] if this option follows its first argument, else like [`CrossCore::Local`].
-    ExclusiveWith(&'static str),
+    /// Like [`CrossCore::Exclusive`] if one of these options follows its first argument, else like [`CrossCore::Local`].
+    ExclusiveWith(&'static [&'static str]),
     /// DEBUG: the server has a table of its subcommands.
     BySubcommand,
 }
@@ -207,7 +207,9 @@ impl Command {
     pub fn holds_all_cores(&self, args: &Args<'_>) -> bool {
         match self.cross_core {
             CrossCore::Exclusive | CrossCore::Search => true,
-            CrossCore::ExclusiveWith(option) => (3..args.len()).any(|at| args.is(at, option)),
+            CrossCore::ExclusiveWith(options) => {
+                (3..args.len()).any(|at| options.iter().any(|option| args.is(at, option)))
+            }
             _ => self.has_rule(ATOMIC),
         }
     }

@@ -1,4 +1,4 @@
-//! Where a message may have subscribers, so that PUBLISH need not wake the other cores.
+//! Where a message may have subscribers, so that PUBLISH and keyspace notifications need not wake the other cores.
 //!
 //! A core counts a subscription here before it confirms it. So whoever publishes after that confirmation finds it.
 
@@ -16,6 +16,8 @@ const COUNTERS: usize = 1024;
 pub struct Directory {
     channels: Box<[AtomicU32]>,
     patterns: AtomicU32,
+    /// Those to channels and patterns that clients of the ingress port have.
+    of_ingress: AtomicU32,
 }
 
 impl Default for Directory {
@@ -23,6 +25,7 @@ impl Default for Directory {
         Directory {
             channels: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             patterns: AtomicU32::new(0),
+            of_ingress: AtomicU32::new(0),
         }
     }
 }
@@ -35,12 +38,19 @@ impl Directory {
         }
     }
 
-    pub(super) fn add(&self, kind: Kind, name: &[u8]) {
+    pub(super) fn add(&self, kind: Kind, name: &[u8], ingress: bool) {
+        self.of_ingress.fetch_add(u32::from(ingress && kind != Kind::Shard), SeqCst);
         self.counter(kind, name).fetch_add(1, SeqCst);
     }
 
-    pub(super) fn remove(&self, kind: Kind, name: &[u8]) {
+    pub(super) fn remove(&self, kind: Kind, name: &[u8], ingress: bool) {
+        self.of_ingress.fetch_sub(u32::from(ingress && kind != Kind::Shard), SeqCst);
         self.counter(kind, name).fetch_sub(1, SeqCst);
+    }
+
+    /// Whether a client of the ingress port has subscribed to a channel or a pattern on this core.
+    pub(super) fn has_ingress_listeners(&self) -> bool {
+        self.of_ingress.load(SeqCst) > 0
     }
 
     /// Whether a message to a channel of this `slot` may have a subscriber on this core.

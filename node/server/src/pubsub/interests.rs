@@ -16,11 +16,9 @@ pub enum Audience {
     Ingress,
 }
 
-/// What a core wants to receive from the others because of its clients. Nothing else is sent.
+/// What a core wants to receive from the others because of its monitors. Nothing else is sent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Interests {
-    /// Keyspace notifications, for subscribers at the ingress port.
-    pub(super) events: bool,
     /// MONITOR lines of the commands that the others forward to this core, for monitors at its own port.
     pub(super) commands: bool,
     /// MONITOR lines of all commands; for monitors at the ingress port.
@@ -69,11 +67,7 @@ impl Monitors {
 
 /// Tells the siblings what this core wants to receive, if that has changed.
 fn announce_interests(core: &mut Core) {
-    let wants = Interests {
-        events: core.pubsub.has_ingress_listeners(),
-        commands: core.monitors.any(false),
-        all_commands: core.monitors.any(true),
-    };
+    let wants = Interests { commands: core.monitors.any(false), all_commands: core.monitors.any(true) };
     if std::mem::replace(&mut core.interests.announced, wants) != wants {
         core.mesh.send_to_all(|| Message::Interests(wants));
     }
@@ -90,7 +84,6 @@ pub(super) fn update_interests(core: &mut Core) {
 /// Another core wants to receive something else now.
 pub fn on_interests(core: &mut Core, core_index: u16, wants: Interests) {
     core.interests.of_siblings[usize::from(core_index)] = wants;
-    core.update_event_recording();
     core.monitors.update_monitors(&mut core.interests);
 }
 

@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::pubsub::cross_core::publish_to_ingress;
 use crate::pubsub::deliver::publish_here;
-use crate::pubsub::interests::{Audience, SiblingInterests};
+use crate::pubsub::interests::Audience;
 use crate::pubsub::{Kind, PubSub};
 
 const SUBKEY_CHANNELS: u32 = SUBKEYSPACE | SUBKEYEVENT | SUBKEYSPACEITEM | SUBKEYSPACEEVENT;
@@ -91,12 +91,13 @@ pub fn names_fields(env: &Env) -> bool {
 }
 
 impl PubSub {
-    /// Whether events must be recorded: the configuration selects some, and there are subscribers.
-    pub fn wants_events(&self, env: &Env, interests: &SiblingInterests) -> bool {
+    /// Whether events must be recorded: the configuration selects some, and there may be subscribers. Those of the
+    /// ingress can appear on another core at any moment.
+    pub fn wants_events(&self, env: &Env) -> bool {
         let asked = env.config().keyspace.notify_keyspace_events;
         asked & CHANNELS != 0
             && asked & !CHANNELS != 0
-            && (self.has_listeners() || interests.any(|wants| wants.events))
+            && (self.has_listeners() || env.process().has_ingress() && env.process().core_count() > 1)
     }
 }
 

@@ -105,8 +105,6 @@ pub struct PubSub {
     patterns: Names,
     shards: BTreeMap<Slot, Names>,
     clients: HashMap<u32, Subscriptions>,
-    /// The number of subscriptions to channels and patterns that clients of the ingress port have.
-    of_ingress: usize,
     directory: Arc<Directory>,
 }
 
@@ -156,8 +154,7 @@ impl PubSub {
         subscriptions.ingress = ingress;
         if subscriptions.names_mut(kind).insert(name.clone()) {
             subscriptions.bytes += bytes_of(name);
-            self.directory.add(kind, name);
-            self.of_ingress += usize::from(ingress && kind != Kind::Shard);
+            self.directory.add(kind, name, ingress);
             self.table(kind, name).entry(name.clone()).or_default().insert(client);
         }
     }
@@ -167,7 +164,7 @@ impl PubSub {
         let Some(subscriptions) = self.clients.get_mut(&client) else { return };
         if subscriptions.names_mut(kind).remove(name) {
             subscriptions.bytes -= bytes_of(name);
-            self.of_ingress -= usize::from(subscriptions.ingress && kind != Kind::Shard);
+            self.directory.remove(kind, name, subscriptions.ingress);
             if subscriptions.is_empty() {
                 self.clients.remove(&client);
             }
@@ -177,7 +174,6 @@ impl PubSub {
 
     /// Removes a client from the subscribers of a name.
     fn remove_subscriber(&mut self, client: u32, kind: Kind, name: &[u8]) {
-        self.directory.remove(kind, name);
         let table = self.table(kind, name);
         if let Some(subscribers) = table.get_mut(name) {
             subscribers.remove(&client);
@@ -193,11 +189,9 @@ impl PubSub {
     /// Ends all subscriptions of a client.
     pub fn forget(&mut self, client: u32) {
         let Some(subscriptions) = self.clients.remove(&client) else { return };
-        if subscriptions.ingress {
-            self.of_ingress -= subscriptions.count(Kind::Channel);
-        }
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in subscriptions.names(kind) {
+                self.directory.remove(kind, name, subscriptions.ingress);
                 self.remove_subscriber(client, kind, name);
             }
         }
@@ -229,11 +223,6 @@ impl PubSub {
     /// Whether a message to a channel may have subscribers here.
     pub fn has_listeners(&self) -> bool {
         !self.channels.is_empty() || !self.patterns.is_empty()
-    }
-
-    /// The same, for subscribers at the ingress port only.
-    pub fn has_ingress_listeners(&self) -> bool {
-        self.of_ingress > 0
     }
 
     /// Whether a subscriber connected to the ingress port.

@@ -88,10 +88,16 @@ pub fn on_redirected(core: &mut Core, session: SessionId, target: SessionId, key
 
 /// Asks the other cores to notify an ingress client in broadcasting mode of their keys too.
 pub(super) fn request_broadcasts(core: &mut Core, session: SessionId, settings: &TrackingMode) {
-    core.mesh.send_to_all(|| {
+    let broadcast = || {
         let prefixes = settings.prefixes.iter().map(|prefix| prefix[..].into()).collect();
-        Message::Broadcast(Box::new(Broadcast { session, prefixes, notify_own: !settings.no_loop }))
-    });
+        Broadcast { session, prefixes, notify_own: !settings.no_loop }
+    };
+    if core.coordinator.is_open() {
+        // A write that follows the reply could overtake a message.
+        core.on_cores(&core.sibling_cores(), |core| add_remote_broadcast(core, &broadcast()));
+    }
+    // The end of the client's last tracking may still be on its way.
+    core.mesh.send_to_all(|| Message::Broadcast(Box::new(broadcast())));
 }
 
 /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.

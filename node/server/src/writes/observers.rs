@@ -39,7 +39,7 @@ impl Core {
 
     /// Decides again whether changes of single keys must be recorded, after an observer has come or gone.
     pub fn update_event_recording(&mut self) {
-        let notifies = self.pubsub.wants_events(&self.env, &self.interests);
+        let notifies = self.pubsub.wants_events(&self.env);
         self.data.effects_mut().names_fields = notifies && pubsub::names_fields(&self.env);
         self.data.effects_mut().listening =
             !self.watch.is_empty() || !self.blocked.is_empty() || notifies || self.tracking.is_active();

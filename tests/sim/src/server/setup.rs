@@ -99,7 +99,7 @@ const TUNING: &[(&str, &[&str])] = &[
     ("lazyfree-lazy-user-del", &["no"]),
     ("cluster-require-full-coverage", &["no"]),
     ("cluster-slot-stats-enabled", &["yes"]),
-    ("notify-keyspace-events", &["KEA"]),
+    ("notify-keyspace-events", &["KEASTIV"]),
     ("coalesce-usec", &["20", "200"]),
 ];
 
