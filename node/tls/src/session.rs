@@ -56,6 +56,11 @@ impl TlsSession {
         self.session.is_handshaking()
     }
 
+    /// Whether the peer's first message has been handled. Until it has the answer, it cannot send any data.
+    pub fn has_begun(&self) -> bool {
+        self.session.protocol_version().is_some()
+    }
+
     /// The certificates that the peer has presented, its own first.
     pub fn peer_certificates(&self) -> Vec<Vec<u8>> {
         self.session.peer_certificates().unwrap_or_default().iter().map(|der| der.to_vec()).collect()

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
@@ -181,6 +181,30 @@ fn a_session_cache_of_any_size_resumes_sessions() {
         let kinds = [(); 2].map(|()| connect(&config, port).conn.handshake_kind().unwrap());
         assert_eq!(kinds, [HandshakeKind::Full, HandshakeKind::Resumed]);
     }
+}
+
+#[test]
+fn clients_that_have_given_up_get_no_handshake() {
+    const HANDSHAKE_RECORD: u8 = 22;
+    let paper = TestAuthority::new();
+    let (server, port) = paper.server(1, &["--tls-auth-clients", "no"]);
+    let (config, mut hello) = (paper.client_config(), Vec::new());
+    let mut session = ClientConnection::new(config.clone(), "127.0.0.1".try_into().unwrap()).unwrap();
+    session.write_tls(&mut hello).unwrap();
+    let links = [(); 100].map(|()| TcpStream::connect(("127.0.0.1", port)).unwrap());
+    connect(&config, port);
+    server.freeze();
+    for mut link in &links {
+        link.write_all(&hello).and_then(|()| link.shutdown(Shutdown::Write)).unwrap();
+    }
+    server.thaw();
+    let is_answered = |mut link: &TcpStream| {
+        let mut first = [0];
+        link.read_exact(&mut first).is_ok() && first == [HANDSHAKE_RECORD]
+    };
+    // Some may have their turn before the server has read the end.
+    assert!(!links.iter().all(is_answered));
+    connect(&config, port);
 }
 
 /// Without `close_notify`, rustls ends a read with `UnexpectedEof`, as OpenSSL 3 does.

@@ -38,8 +38,19 @@ pub(super) fn receive_encrypted(
     }
 }
 
+/// Handles the kept bytes of a client that sends no more, because requests may have come with the end of its handshake.
+/// The start of one is dropped: to sign for each client that has timed out would make the others time out, too.
+pub(super) fn run_last(core: &mut Core, client: &mut Client) {
+    let Some(mut secure) = client.take_tls_with_kept_bytes() else { return };
+    if !secure.has_begun() {
+        secure.take_kept();
+    }
+    client.put_tls(secure);
+    run_kept(core, client);
+}
+
 /// Handles the bytes that were kept for a client, if there are any.
-pub(super) fn run_kept(core: &mut Core, client: &mut Client) {
+fn run_kept(core: &mut Core, client: &mut Client) {
     if let Some(mut secure) = client.take_tls_with_kept_bytes() {
         core.clients.ensure_reply_buffer(client);
         let kept = secure.take_kept();

@@ -6,7 +6,7 @@ use runtime::ring::{ClientRing, Completion};
 use tls::session::TlsSession;
 
 use crate::client::connection::Client;
-use crate::connections::sockets::handshakes::{receive_encrypted, run_kept};
+use crate::connections::sockets::handshakes::{receive_encrypted, run_last};
 use crate::connections::sockets::put_back;
 use crate::core::Core;
 
@@ -44,11 +44,10 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
             false => client.start_receive(ring),
         }
     } else if completion.result == 0 {
-        // Its first requests may have come with the end of its handshake.
-        run_kept(core, &mut client);
+        run_last(core, &mut client);
         client.peer_closed();
     } else {
-        run_kept(core, &mut client);
+        run_last(core, &mut client);
         client.socket_failed(-completion.result);
     }
     put_back(core, client);
