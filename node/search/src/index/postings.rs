@@ -14,7 +14,7 @@ use crate::text::Bytes;
 const BLOCK_MAX: usize = if cfg!(test) { 32 } else { 192 };
 
 /// A term of this many documents also has them as a bitmap, which a search need not unpack.
-const FREQUENT: usize = if cfg!(test) { 64 } else { 4096 };
+const FREQUENT: usize = if cfg!(test) { 64 } else { 512 };
 
 pub(crate) type Posting<'a> = (DocId, Ascending<'a>);
 

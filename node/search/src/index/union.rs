@@ -4,7 +4,7 @@ use roaring::RoaringBitmap;
 
 use super::DocId;
 
-/// From this many documents on, a bitmap is faster to add as a whole.
+/// From this many documents on, a bitmap is faster to add as a whole. So is one that is no smaller than those before it.
 const LARGE: u64 = 4096;
 
 #[derive(Default)]
@@ -36,7 +36,7 @@ impl Union {
 
     /// Returns roughly how long that has taken, in nanoseconds.
     pub(crate) fn add_all(&mut self, docs: &RoaringBitmap) -> usize {
-        if docs.len() < LARGE {
+        if docs.len() < LARGE.min(self.whole.len()) {
             docs.iter().for_each(|doc| self.add(doc));
             return 50 + 3 * docs.len() as usize;
         }

@@ -57,10 +57,10 @@ fn integer_product(one: &[i16], other: &[i16]) -> i32 {
 #[inline(always)]
 fn sum_of(one: &[f64], other: &[f64], term: impl Fn(f64, f64) -> f64) -> f64 {
     let (mut lanes, (one, one_rest), (other, other_rest)) =
-        ([0.0; 8], one.as_chunks::<8>(), other.as_chunks::<8>());
+        ([0.0; 16], one.as_chunks::<16>(), other.as_chunks::<16>());
     for (one, other) in one.iter().zip(other) {
         // `for_each` could not inline a `term` that is compiled for other instructions.
-        for lane in 0..8 {
+        for lane in 0..16 {
             lanes[lane] += term(one[lane], other[lane]);
         }
     }
