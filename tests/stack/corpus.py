@@ -69,5 +69,15 @@ def load():
     return (FOLDER / "chunks.txt").read_text().split("\n"), numpy.load(FOLDER / "vectors.npy")
 
 
+def enlarged(count):
+    """The corpus with at least `count` documents. A further one has the halves of two chunks, and a mix of their embeddings."""
+    texts, vectors = load()
+    pairs = numpy.random.default_rng(1).integers(DOCUMENTS, size=(max(count - DOCUMENTS, 0), 2))
+    joined = [" ".join(texts[one].split()[:200] + texts[other].split()[200:]) for one, other in pairs]
+    mixed = 2 * vectors[pairs[:, 0]] + vectors[pairs[:, 1]]
+    mixed /= numpy.linalg.norm(mixed, axis=1, keepdims=True)
+    return texts[:DOCUMENTS] + joined + texts[DOCUMENTS:], numpy.concatenate([vectors[:DOCUMENTS], mixed, vectors[DOCUMENTS:]])
+
+
 if __name__ == "__main__":
     print(f"{len(load()[0])} chunks in {FOLDER}")

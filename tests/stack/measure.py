@@ -119,7 +119,7 @@ class Run:
 
     def __init__(self, given, count):
         self.given, self.count, self.figures = given, count, {}
-        self.texts, self.vectors = corpus.load()
+        self.texts, self.vectors = corpus.enlarged(count)
         self.cores = ([] if given.alone else [None]) + given.cores
         self.heading(f"{count} documents")
 
@@ -299,8 +299,8 @@ def main():
     parser.add_argument("--recall", type=float, default=0.95)
     parser.add_argument("--seconds", type=float, default=0.4, help="for each kind of query on each server, at least")
     given, runs = parser.parse_args(), []
-    if not all(500 <= count <= corpus.DOCUMENTS for count in given.documents):
-        parser.error(f"--documents must be between 500 and {corpus.DOCUMENTS}")
+    if min(given.documents) < 500:
+        parser.error("--documents must be at least 500")
     for count in given.documents:
         runs.append(Run(given, count))
         for part in given.only:
