@@ -1,11 +1,15 @@
 """The table of library by scenario."""
-import collections, itertools, statistics, time
+import collections, itertools, random, statistics, time
 
 from deployments import DEPLOYMENTS, TAGS
 from programs import Programs
 from scenarios import SCENARIOS
 
 Result = collections.namedtuple("Result", "errors lost pause failure")
+# A late message or a poll of asynq makes a pause of about a second, and a closed connection fails one step of a few features.
+NOISE = {"errors": 3, "lost": 0, "pause": 1.3}
+# Redisson reads the slots at this interval, so its errors depend on the moment of a move.
+REFRESH_SECONDS = 5
 READS = {"stream": ["XRANGE", "-", "+"], "hash": ["HKEYS"], "list": ["LRANGE", 0, -1]}
 
 
@@ -56,6 +60,8 @@ def run_scenarios(deployment, options):
             deployment.flush()
             programs = Programs(options.libraries, deployment, options.tuned, options.interval)
             settle(programs, options)
+        if deployment.mode == "cluster":
+            time.sleep(random.uniform(0, REFRESH_SECONDS))
         print(time.strftime("%T"), deployment.top.name, name, flush=True)
         results = dict(observe(deployment, programs, SCENARIOS[name], options, losses))
         with open(deployment.top / "features.log", "a") as log:
@@ -69,13 +75,29 @@ def run_scenarios(deployment, options):
         programs.stop()
 
 
-def cell(rounds, library):
+def figures(rounds, library):
+    """A result in which each field has the values of all rounds."""
+    rounds = [Result(*zip(*(result for feature, result in results.items() if feature.startswith(library + ":")))) for results in rounds]
+    return Result(*zip(*((sum(own.errors), sum(own.lost), max(own.pause), any(own.failure)) for own in rounds)))
+
+
+def cell(own):
     """Errors and the pause are medians of the rounds. Lost writes are their sum."""
-    rounds = [[result for feature, result in results.items() if feature.startswith(library + ":")] for results in rounds]
-    errors = statistics.median(sum(result.errors for result in results) for results in rounds)
-    pause = statistics.median(max(result.pause for result in results) for results in rounds)
-    every = list(itertools.chain(*rounds))
-    return f"{errors:.0f} / {sum(result.lost for result in every)} / {pause:.1f}" + "!" * any(result.failure for result in every)
+    return f"{statistics.median(own.errors):.0f} / {sum(own.lost)} / {statistics.median(own.pause):.1f}" + "!" * any(own.failure)
+
+
+def print_table(found, mode, options):
+    """The figures of a second server are in parentheses. Then follow those in which each round of the first is worse."""
+    cells = {(library, scenario): [figures(found[mode, server, scenario], library) for server in options.servers]
+             for library in options.libraries for scenario in options.scenarios}
+    both = lambda first, *others: cell(first) + "".join(f" ({cell(other)})" for other in others)
+    rows = [[f"{mode.title()} client", *options.scenarios], ["---"] * (1 + len(options.scenarios))]
+    rows += [[library, *(both(*cells[library, scenario]) for scenario in options.scenarios)] for library in options.libraries]
+    print("", *("| " + " | ".join(f"{text:31}" for text in row) + " |" for row in rows), sep="\n")
+    for ((library, scenario), servers), (field, noise) in itertools.product(cells.items(), NOISE.items()):
+        own, other = ([round(value, 1) for value in getattr(servers[at], field)] for at in (0, -1))
+        if min(own) > max(other) + noise:
+            print(f"Worse in every round: {library}, {scenario}, {field}: {own} against {other}")
 
 
 def faults(rounds):
@@ -94,12 +116,9 @@ def run(hosts, top, options):
         for scenario, results in run_scenarios(deployment, options):
             found[mode, server, scenario].append(results)
         deployment.stop()
-    print("\nErrors / lost writes / longest pause in seconds. With `!`, a feature has failed.")
+    print(f"\nErrors / lost writes / longest pause in seconds of {' and '.join(options.servers)}. With `!`, a feature has failed.")
     for mode in options.modes:
-        rows = [[f"{mode.title()} client", "Server", *options.scenarios], ["---"] * (2 + len(options.scenarios))]
-        rows += [[library, server.title(), *(cell(found[mode, server, scenario], library) for scenario in options.scenarios)]
-                 for library in options.libraries for server in options.servers]
-        print("", *("| " + " | ".join(f"{text:15}" for text in row) + " |" for row in rows), sep="\n")
+        print_table(found, mode, options)
     for (mode, server, scenario), rounds in found.items():
         for fault in sorted(set(faults(rounds))):
             print(f"{server}, {mode}, {scenario}: {fault[0]}: {fault[1]}")
