@@ -126,3 +126,15 @@ fn client_list_shows_each_connection_once_while_they_move() {
         assert_eq!(counts, [CLIENTS; 3]);
     });
 }
+
+#[test]
+fn a_core_with_many_clients_passes_new_connections_on() {
+    let server = Server::start(4, &[]);
+    let mut own = [(); 20].map(|()| server.core(0));
+    own.iter_mut().for_each(|client| expect(client, "PING", "+PONG"));
+    let is_on_first =
+        |_: &usize| matches!(server.client().line("CLIENT ID"), Value::Integer(id) if id % 4 == 1);
+    // The kernel gives it about 100, of which it keeps every fourth.
+    let kept = (0..400).filter(is_on_first).count();
+    assert!((1..70).contains(&kept), "{kept}");
+}

@@ -29,8 +29,8 @@ group! {
     /// Which scripts run on the core of their declared keys, although they may use other keys. `tagged`: those whose
     /// keys share a hash tag. `yes`: those whose keys are in one slot, and they cannot access keys of other cores.
     ingress_parallel_scripts: ParallelScripts = one_of("ingress-parallel-scripts", ParallelScripts::WORDS, "no");
-    /// Give a new connection of the ingress to the core whose CPU receives its packets, and later move it to the core
-    /// that has most of its keys. The client does not notice.
+    /// Give a new connection of the ingress to the core whose CPU receives its packets, or to one with fewer clients, and later
+    /// move it to the core that has most of its keys. The client does not notice.
     ingress_move_clients: bool = yes_no("ingress-move-clients", "yes");
     /// `auto` uses io_uring, or epoll where io_uring is not available. With `io_uring`, the server does not start without
     /// it.

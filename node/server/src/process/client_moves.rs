@@ -47,7 +47,16 @@ impl ClientMoves {
     /// Counts a new connection for `core`, unless it has a quarter more than a core with `own` clients, or is not far below
     /// `maxclients`.
     pub fn reserve_if_even(&self, core: u16, own: usize, maxclients: usize) -> bool {
-        let add = |count| (count <= own + own / 4 && count < maxclients / 2).then_some(count + 1);
+        self.reserve_below(core, own + own / 4 + 1, maxclients)
+    }
+
+    /// The same, but only if it has clearly fewer: by two or more, and by a fifth.
+    pub fn reserve_if_behind(&self, core: u16, own: usize, maxclients: usize) -> bool {
+        self.reserve_below(core, own.saturating_sub(1.max(own / 5)), maxclients)
+    }
+
+    fn reserve_below(&self, core: u16, limit: usize, maxclients: usize) -> bool {
+        let add = |count| (count < limit.min(maxclients / 2)).then_some(count + 1);
         self.clients[usize::from(core)].fetch_update(Relaxed, Relaxed, add).is_ok()
     }
 

@@ -2,8 +2,10 @@
 //! protected mode.
 //!
 //! The kernel deals the connections of the ingress out by a hash. A core passes such a connection on to the sibling whose CPU
-//! receives its packets, so that they are read from the cache that they arrived in. The unix socket has one listener, whose
-//! core deals its connections out in turn if they are for the ingress.
+//! receives its packets, so that they are read from the cache that they arrived in. Otherwise it offers the connection to one
+//! core, each in turn, which takes it if it has clearly fewer: by the hash alone, some core would get twice its share of a pool
+//! of a few connections for each core. The unix socket has one listener, whose core deals its connections out in turn if they
+//! are for the ingress.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -55,7 +57,7 @@ pub struct Acceptor {
     version: Rc<Cell<u64>>,
     /// The last accept failed, and the log says so.
     is_failing: bool,
-    /// The core that got the last connection of the unix socket.
+    /// The core to which the last connection was offered.
     turn: u16,
 }
 
@@ -132,12 +134,17 @@ fn arm(number: u32, listener: &Listener, ring: &mut ClientRing) {
 
 fn admit_or_pass(core: &mut Core, listener: &Listener, socket: OwnedFd, turn: &mut u16) {
     let (kind, needs_tls) = (listener.kind(&core.env), listener.needs_tls(core.env.config()));
-    let sibling = if kind == ListenerKind::UnixIngress {
-        *turn = (*turn + 1) % core.mesh.cores() as u16;
+    let mut next = || {
+        *turn = (*turn + 1) % core.env.process().core_count() as u16;
         Some(*turn).filter(|core_index| *core_index != core.env.index())
-    } else {
-        better_core(&core.env, &core.clients, kind, &socket)
-            .inspect(|_| probe::mark(Mark::ConnectionFollowsItsCpu))
+    };
+    let sibling = match kind {
+        ListenerKind::UnixIngress => next(),
+        ListenerKind::Ingress if core.env.config().ringmaster.ingress_move_clients => {
+            let (pulses, now_ms) = (core.mesh.pulses(), core.env.now_ms());
+            better_core(&core.env, &core.clients, &socket, next().filter(|it| !pulses.is_late(*it, now_ms)))
+        }
+        _ => None,
     };
     match sibling {
         Some(core_index) => {
@@ -148,15 +155,22 @@ fn admit_or_pass(core: &mut Core, listener: &Listener, socket: OwnedFd, turn: &m
     }
 }
 
-/// The sibling that should have a new connection.
-fn better_core(env: &Env, clients: &Clients, kind: ListenerKind, socket: &OwnedFd) -> Option<u16> {
-    let (process, config, own_cpu) = (env.process(), env.config(), env.location().cpu()?);
-    (kind == ListenerKind::Ingress && config.ringmaster.ingress_move_clients).then_some(())?;
-    // A local client processes its packets itself, on whichever CPU it runs.
-    let cpu = incoming_cpu(socket).filter(|cpu| *cpu != own_cpu && addresses(socket, kind).2)?;
-    let core = process.cores().iter().position(|core| core.cpu() == Some(cpu))? as u16;
-    let most = config.limits.maxclients as usize;
-    process.client_moves().reserve_if_even(core, clients.count(), most).then_some(core)
+/// The sibling that should have a new connection of the ingress. `next` is the one whose turn it is.
+fn better_core(env: &Env, clients: &Clients, socket: &OwnedFd, next: Option<u16>) -> Option<u16> {
+    let (moves, own) = (env.process().client_moves(), clients.count());
+    let most = env.config().limits.maxclients as usize;
+    core_of_packets(env, socket)
+        .filter(|core| moves.reserve_if_even(*core, own, most))
+        .inspect(|_| probe::mark(Mark::ConnectionFollowsItsCpu))
+        .or_else(|| next.filter(|core| moves.reserve_if_behind(*core, own, most)))
+}
+
+/// The sibling whose CPU receives the packets of a connection. A local client processes them itself, on whichever CPU it runs.
+fn core_of_packets(env: &Env, socket: &OwnedFd) -> Option<u16> {
+    let own_cpu = env.location().cpu()?;
+    let cpu =
+        incoming_cpu(socket).filter(|cpu| *cpu != own_cpu && addresses(socket, ListenerKind::Ingress).2)?;
+    Some(env.process().cores().iter().position(|core| core.cpu() == Some(cpu))? as u16)
 }
 
 /// Makes a client of a new connection, which this core or a sibling has accepted.
