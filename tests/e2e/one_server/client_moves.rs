@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use kit::{Client, wait_until};
+use kit::{Client, Value, wait_until};
 
 use super::{Server, expect, next, send};
 
@@ -129,7 +129,7 @@ fn client_list_shows_each_connection_once_while_they_move() {
 
 #[test]
 fn a_core_with_many_clients_passes_new_connections_on() {
-    let server = Server::start(4, &[]);
+    let server = Server::start(4, &["--ingress-move-clients", "yes"]);
     let mut own = [(); 20].map(|()| server.core(0));
     own.iter_mut().for_each(|client| expect(client, "PING", "+PONG"));
     let is_on_first =
