@@ -69,6 +69,10 @@ fn a_machine_that_joins_or_was_down_gets_all_changes_and_undoes_none() {
     assert_eq!(replies.matches("CLUSTERDOWN").count(), changes.len(), "{replies}");
     old.restart(&[]).unwrap();
     all_get(&[&old, &new], "FT.CREATE kept SCHEMA a TAG b TEXT;FT.ALIASADD now kept");
+    let script = ["EVAL", "return redis.call('FT.ALIASDEL', 'now')", "0"];
+    wait_until("a script is refused", || {
+        client.call(&script).text().starts_with("ERR a script can change an index only")
+    });
     define(&old, "FLUSHALL");
     all_get(&[&old, &new], "");
 

@@ -52,7 +52,7 @@ pub fn define(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// The rules that hold only for clients.
-pub fn check(core: &mut Core, call: &Call<'_>) -> CommandResult {
+pub fn check(core: &Core, call: &Call<'_>) -> CommandResult {
     let args = call.args;
     let cost = match call.command.name {
         _ if core.env.process().core_count() > 1 && !core.coordinator.has_all() => return Err(NEEDS_INGRESS),

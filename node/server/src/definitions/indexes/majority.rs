@@ -18,6 +18,9 @@ use crate::core::Core;
 const OUT_OF_REACH: Error =
     Error::new("CLUSTERDOWN indexes cannot be changed until this node reaches the majority of the masters");
 
+const IN_SCRIPT: Error =
+    Error::new("ERR a script can change an index only in a process that has the majority of the masters");
+
 /// How long the requests that have waited can use a verdict, and the least time between two rounds, in ms.
 const VALID_MS: u64 = 100;
 
@@ -83,10 +86,8 @@ async fn reach(core: &Rc<RefCell<Core>>) -> bool {
     false
 }
 
-/// A script cannot wait. It goes by the cluster state, as it does for keys.
-pub(super) fn check_script(core: &mut Core) -> CommandResult {
-    let is_cut_off = core.scripting.is_running()
-        && !is_majority(&core.cluster, &Round::default())
-        && core.visit_cores(&core.all_cores(), |core| core.cluster.is_ok()).contains(&false);
-    if is_cut_off { Err(OUT_OF_REACH) } else { Ok(()) }
+/// A script cannot wait for the other masters. A group has only one.
+pub(super) fn check_script(core: &Core) -> CommandResult {
+    let is_certain = || core.env.config().is_replicated() || is_majority(&core.cluster, &Round::default());
+    if !core.scripting.is_running() || is_certain() { Ok(()) } else { Err(IN_SCRIPT) }
 }
