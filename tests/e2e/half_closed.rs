@@ -3,10 +3,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit::{Client, Value, free_ports, ringmaster, standalone_peer};
+use kit::{Client, Value, free_ports, ringmaster, standalone_peer, wait_until};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore};
@@ -122,4 +123,25 @@ fn the_same_over_tls() {
     // A connection that closes without a TLS close_notify would be an error.
     rustls::Stream::new(&mut session, &mut socket).read_to_string(&mut replies).unwrap();
     assert!(replies == counted(1000));
+}
+
+/// Together they are more than the receive buffers take, so replies fail while the kernel still has requests.
+#[test]
+fn pipelines_run_to_their_end_if_their_clients_close_without_reading() {
+    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let mut client = Client::connect(server.port);
+    wait_until("it serves", || client.line("SET done 0") == Value::ok());
+    let pipeline = format!("SET a {}\r\n", "x".repeat(1000)).repeat(30) + "INCR done\r\n";
+    server.freeze();
+    let streams = [(); 120].map(|()| connect(server.port));
+    streams.iter().for_each(|mut stream| stream.write_all(pipeline.as_bytes()).unwrap());
+    for stream in streams {
+        wait_until("the server's kernel has it", || {
+            let mut unsent: libc::c_int = 0;
+            // SAFETY: this request writes one integer.
+            unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &mut unsent) == 0 && unsent == 0 }
+        });
+    }
+    server.thaw();
+    wait_until("all have run", || client.line("GET done").text() == "120");
 }

@@ -224,7 +224,7 @@ impl Client {
         let had_no_room = sending.at_once && result == -libc::EAGAIN;
         if result <= 0 && !had_no_room {
             let sending = self.sending.take();
-            self.socket_failed(-result);
+            self.send_failed(-result);
             return sending.map(|s| s.into_buffer());
         }
         let sent = result.max(0) as usize;

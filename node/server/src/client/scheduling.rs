@@ -9,8 +9,11 @@
 //! the same. So it must not wait for something that it would take and lose: a command that is blocked on a key or on
 //! replicas replies as if it had timed out, and a blocking pop that a pause holds back does not run.
 
+use std::net::Shutdown;
+
 use base::probe::{self, Mark};
 use resp::Reply;
+use socket2::SockRef;
 
 use crate::client::Clients;
 use crate::client::connection::{Client, Closing, Role};
@@ -138,21 +141,33 @@ impl Clients {
 impl Client {
     /// The peer has closed its side of the connection.
     pub fn peer_closed(&mut self) {
-        match self.role {
-            Role::Client if !self.is_importing() && !self.is_link() => self.close(Closing::AfterRequests),
-            _ => self.shut(),
-        }
+        if self.is_application() { self.close(Closing::AfterRequests) } else { self.shut() }
     }
 
-    /// A send or a receive has failed with `errno`. If the peer has closed without reading, the requests that have arrived
-    /// still run, as far as they wait only for the cores: a single server would have run them before its first reply.
+    /// A receive has failed with `errno`.
     pub fn socket_failed(&mut self, errno: i32) {
-        let is_due = self.has_reply_queue() || !matches!(self.wait, Wait::Blocked | Wait::Postponed);
-        let has_requests = self.is_served() && self.has_input() && is_due && !self.waits_to_take();
-        match errno {
-            libc::EPIPE | libc::ECONNRESET if has_requests => self.peer_closed(),
-            _ => self.shut(),
+        if self.outlasts(errno) && self.has_input() { self.peer_closed() } else { self.shut() }
+    }
+
+    /// A send has failed. The kernel may have further requests, and the receive must end after them: on a unix socket,
+    /// the peer may have closed only its reading side.
+    pub(super) fn send_failed(&mut self, errno: i32) {
+        if !(self.outlasts(errno) && self.is_open() && self.is_application()) {
+            return self.socket_failed(errno);
         }
+        // An error means that the connection has ended already.
+        let _ = SockRef::from(&self.endpoint.descriptor).shutdown(Shutdown::Both);
+    }
+
+    /// Whether the requests that have arrived still run, because the peer has only closed without reading. They do as far as
+    /// they wait only for the cores: a single server would have run them before its first reply.
+    fn outlasts(&self, errno: i32) -> bool {
+        let is_due = self.has_reply_queue() || !matches!(self.wait, Wait::Blocked | Wait::Postponed);
+        matches!(errno, libc::EPIPE | libc::ECONNRESET) && self.is_served() && is_due && !self.waits_to_take()
+    }
+
+    fn is_application(&self) -> bool {
+        matches!(self.role, Role::Client) && !self.is_importing() && !self.is_link()
     }
 
     /// Returns whether a new receive must be started.
