@@ -100,19 +100,16 @@ impl Settings {
     }
 
     /// The certificate for connections that others open.
-    /// The certificate for connections that others open.
     pub fn server_certificate(&self) -> Option<&Certificate> {
         self.server_certificate.as_ref()
     }
 
-    /// The certificate for connections that this node opens.
     /// The certificate for connections that this node opens.
     pub fn client_certificate(&self) -> Option<&Certificate> {
         self.client_certificate.as_ref()
     }
 
     /// Of the authorities and the intermediate certificates, the one that expires first.
-    /// The authority or intermediate certificate that expires first.
     pub fn ca_certificate(&self) -> Option<&Certificate> {
         self.ca_certificate.as_ref()
     }

@@ -39,7 +39,7 @@ group! {
     ciphersuites: String = optional("tls-ciphersuites");
     /// Choose the cipher suite by the server's preference instead of the client's.
     prefer_server_ciphers: bool = yes_no("tls-prefer-server-ciphers", "no");
-    /// Allow clients to resume TLS sessions.
+    /// Allow clients to resume TLS sessions. Each core has its own cache, so on the ingress that seldom succeeds.
     session_caching: bool = yes_no("tls-session-caching", "yes");
     /// Maximum number of cached TLS sessions. 0 means no limit.
     session_cache_size: u32 = number("tls-session-cache-size", 0, INT_MAX, "20480");
