@@ -1,9 +1,9 @@
 //! The ingress while a move with MIGRATE between two cores is unfinished.
 
-use kit::wait_until;
+use kit::{Value, wait_until};
 
 use super::without_lock::lock_count;
-use super::{Server, expect};
+use super::{Server, expect, next};
 
 /// Sends CLUSTER SETSLOT for the slot of `b` to `core`, with the ID of the core `named`.
 fn set_slot(server: &Server, core: u16, action: &str, named: u16) {
@@ -38,4 +38,38 @@ fn a_full_synchronization_waits_while_a_key_is_on_two_cores() {
         "+OK",
     );
     wait_until("the replica has the key", || copy.line("GET b").text() == "new");
+}
+
+#[test]
+fn subscribers_hear_of_an_expired_key_but_not_of_a_moved_one() {
+    let server = Server::start(2, &["--notify-keyspace-events", "Egx"]);
+    let (mut listener, mut source) = (server.client(), server.core(0));
+    expect(&mut listener, "SUBSCRIBE __keyevent@0__:del;SUBSCRIBE __keyevent@0__:expired", "*[subscribe");
+    expect(&mut source, "DEBUG SET-ACTIVE-EXPIRE 0;SET b 1;SET {b}old 1 PX 50;SET {b}clock 1 PX 50", "+OK");
+    wait_until("both have expired", || source.line("EXISTS {b}clock") == Value::Integer(0));
+    set_slot(&server, 1, "IMPORTING", 0);
+    set_slot(&server, 0, "MIGRATING", 1);
+    let migrate = format!("MIGRATE 127.0.0.1 {} '' 0 10000 KEYS b {{b}}old", server.process.port + 1);
+    expect(&mut source, &format!("{migrate};SET c 1;DEL c"), ":1");
+    for (event, key) in [("expired", "{b}clock"), ("expired", "{b}old"), ("del", "c")] {
+        let message = next(&mut listener);
+        assert!(message.contains(event) && message.ends_with(&format!("{key}]")), "{message}");
+    }
+}
+
+#[test]
+fn a_key_that_expires_while_its_slot_is_copied_is_reported_once() {
+    const KEYS: usize = 1000;
+    let server = Server::start(2, &["--appendonly", "yes"]);
+    let mut client = server.client();
+    let writes = Vec::from_iter((0..KEYS).map(|i| format!("SET {{b}}{i} 1 PX {}", 200 + i)));
+    expect(&mut client, &writes.join(";"), "+OK");
+    let mut owner: u16 = 0;
+    wait_until("all have expired", || {
+        server.move_slot("b", owner, 1 - owner);
+        owner = 1 - owner;
+        client.line("DBSIZE") == Value::Integer(0)
+    });
+    let expired: u64 = client.info_number("expired_keys");
+    assert!(expired <= KEYS as u64, "{expired}");
 }

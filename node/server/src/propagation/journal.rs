@@ -179,6 +179,10 @@ impl Journal {
         slots.iter().for_each(|slot| _ = leaving.slots.insert(*slot));
     }
 
+    pub fn has_leaving(&self) -> bool {
+        self.leaving.is_some()
+    }
+
     /// Notes that `slots` have left, or that they stay after all.
     pub fn end_leaving(&mut self, slots: &[Slot], have_left: bool) {
         let Some(leaving) = &mut self.leaving else { return };

@@ -15,6 +15,7 @@ use store::{DbIndex, SlotTable};
 use crate::core::Core;
 use crate::keyspace::delete_command;
 use crate::process::session::SessionId;
+use crate::route::migrates_to_sibling;
 use crate::writes::in_database;
 use crate::writes::observers::BulkChange;
 
@@ -59,6 +60,8 @@ pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
 
 /// Deletes the keys of the selected database that the MIGRATE command of `session` has moved to another node.
 pub fn delete_migrated(core: &mut Core, session: SessionId, slot: Slot, keys: &[Bytes]) {
+    // For the subscribers on the ingress, such keys still exist.
+    let is_silent = core.env.process().has_ingress() && migrates_to_sibling(&core.cluster, slot);
     let data = &mut core.data;
     data.effects_mut().reset();
     let mut words = vec![&b"DEL"[..]];
@@ -66,7 +69,10 @@ pub fn delete_migrated(core: &mut Core, session: SessionId, slot: Slot, keys: &[
         // A snapshot may omit an evicted key, but it may be the only file that has this one.
         data.before_key_change(slot, key);
         if data.remove(slot, key) {
-            data.effects_mut().wrote(key, Class::Generic, "del");
+            match is_silent {
+                true => data.effects_mut().modified(key),
+                false => data.effects_mut().wrote(key, Class::Generic, "del"),
+            }
             words.push(key);
         }
     }

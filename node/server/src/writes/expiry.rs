@@ -115,5 +115,7 @@ fn expire_fields(core: &mut Core, slot: Slot, key: &[u8], now_ms: u64) {
 fn is_keyspace_frozen(core: &Core) -> bool {
     // A key that is deleted while MIGRATE sends it costs the replicas of the process a full synchronization.
     let is_migrating = core.propagation.journal().is_on() && core.migration.holds_writes();
-    core.loading.is_loading() || core.scripting.is_busy() || is_migrating
+    // A sibling that has the last changes of its new slots would report the same keys as expired once more.
+    let is_copied = core.propagation.journal().has_leaving();
+    core.loading.is_loading() || core.scripting.is_busy() || is_migrating || is_copied
 }

@@ -36,6 +36,10 @@ pub fn migrate(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         true => writes::in_database(core, db, |core| extra_keys(core, session, &args)),
         false => Vec::new(),
     };
+    // An expired key that stayed would go with its slot, without a notification.
+    if core.cluster.serves(args.slot) && core.cluster.migrating_to(args.slot).is_some() {
+        writes::in_database(core, db, |core| args.keys.retain(|key| writes::key_exists(core, key)));
+    }
     let (keys, slot, now_ms) = (core.data.keys(), args.slot, core.env.now_ms());
     args.keys.retain(|key| keys.get_in(db, slot, key).is_some_and(|entry| !entry.is_expired(now_ms)));
     if args.keys.is_empty() {
