@@ -3,7 +3,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::os::fd::AsRawFd;
+use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -128,20 +128,15 @@ fn the_same_over_tls() {
 /// Together they are more than the receive buffers take, so replies fail while the kernel still has requests.
 #[test]
 fn pipelines_run_to_their_end_if_their_clients_close_without_reading() {
-    let server = ringmaster(1, &["--bootstrap", "yes"]);
+    let path = std::env::temp_dir().join(format!("ringmaster-closing-{}", std::process::id()));
+    let server = ringmaster(1, &["--bootstrap", "yes", "--unixsocket", path.to_str().unwrap()]);
     let mut client = Client::connect(server.port);
     wait_until("it serves", || client.line("SET done 0") == Value::ok());
-    let pipeline = format!("SET a {}\r\n", "x".repeat(1000)).repeat(30) + "INCR done\r\n";
+    let pipeline = format!("SET a {}\r\n", "x".repeat(1000)).repeat(100) + "INCR done\r\n";
     server.freeze();
-    let streams = [(); 120].map(|()| connect(server.port));
-    streams.iter().for_each(|mut stream| stream.write_all(pipeline.as_bytes()).unwrap());
-    for stream in streams {
-        wait_until("the server's kernel has it", || {
-            let mut unsent: libc::c_int = 0;
-            // SAFETY: this request writes one integer.
-            unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &mut unsent) == 0 && unsent == 0 }
-        });
-    }
+    // Unlike TCP, a unix socket has delivered what was written.
+    (0..100).for_each(|_| UnixStream::connect(&path).unwrap().write_all(pipeline.as_bytes()).unwrap());
+    std::fs::remove_file(path).unwrap();
     server.thaw();
-    wait_until("all have run", || client.line("GET done").text() == "120");
+    wait_until("all have run", || client.line("GET done").text() == "100");
 }
