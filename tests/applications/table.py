@@ -8,8 +8,6 @@ from scenarios import SCENARIOS
 Result = collections.namedtuple("Result", "errors lost pause failure")
 # A late message or a poll of asynq makes a pause of about a second, and a closed connection fails one step of a few features.
 NOISE = {"errors": 3, "lost": 0, "pause": 1.3}
-# Redisson reads the slots at this interval, so its errors depend on the moment of a move.
-REFRESH_SECONDS = 5
 READS = {"stream": ["XRANGE", "-", "+"], "hash": ["HKEYS"], "list": ["LRANGE", 0, -1]}
 
 
@@ -60,8 +58,8 @@ def run_scenarios(deployment, options):
             deployment.flush()
             programs = Programs(options.libraries, deployment, options.tuned, options.interval)
             settle(programs, options)
-        if deployment.mode == "cluster":
-            time.sleep(random.uniform(0, REFRESH_SECONDS))
+        # Figures depend on the libraries' timers: Redisson reads the slots every 5 s, and Jedis tests its connections every 30 s.
+        time.sleep(random.uniform(0, options.jitter))
         print(time.strftime("%T"), deployment.top.name, name, flush=True)
         results = dict(observe(deployment, programs, SCENARIOS[name], options, losses))
         with open(deployment.top / "features.log", "a") as log:
