@@ -128,15 +128,13 @@ fn the_same_over_tls() {
 /// Together they are more than the receive buffers take, so replies fail while the kernel still has requests.
 #[test]
 fn pipelines_run_to_their_end_if_their_clients_close_without_reading() {
-    let path = std::env::temp_dir().join(format!("ringmaster-closing-{}", std::process::id()));
-    let server = ringmaster(1, &["--bootstrap", "yes", "--unixsocket", path.to_str().unwrap()]);
-    let mut client = Client::connect(server.port);
+    let server = ringmaster(1, &["--bootstrap", "yes", "--unixsocket", "{dir}/socket"]);
+    let (path, mut client) = (server.folder.join("socket"), Client::connect(server.port));
     wait_until("it serves", || client.line("SET done 0") == Value::ok());
     let pipeline = format!("SET a {}\r\n", "x".repeat(1000)).repeat(100) + "INCR done\r\n";
     server.freeze();
     // Unlike TCP, a unix socket has delivered what was written.
     (0..100).for_each(|_| UnixStream::connect(&path).unwrap().write_all(pipeline.as_bytes()).unwrap());
-    std::fs::remove_file(path).unwrap();
     server.thaw();
     wait_until("all have run", || client.line("GET done").text() == "100");
 }
