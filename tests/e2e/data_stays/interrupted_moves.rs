@@ -4,7 +4,7 @@ use std::thread;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use crate::nodes::{address, ask, manage};
+use crate::nodes::{address, ask, attach, manage};
 use crate::one_server::{Server, expect};
 
 /// The slot of `{b}`, on its way from the first core of a server to another process.
@@ -85,6 +85,16 @@ fn a_key_cannot_be_deleted_while_the_target_may_have_a_copy() {
     expect(&mut it.source.client(), "EXISTS a {b}1", ":2");
     it.repair();
     assert_eq!(["DEL {b}1", "EXISTS {b}1"].map(|line| it.follow(line)), [1, 0].map(Value::Integer));
+}
+
+#[test]
+fn a_source_that_can_fail_over_redirects_a_transaction_only_when_all_its_keys_have_moved() {
+    let (it, replica) = (Move::begin(2, 1), ringmaster(1, &[]));
+    attach(&replica, &it.source.process);
+    let mut source = it.source.core(0);
+    wait_until("it knows its replica", || source.line("CLUSTER NODES").text().contains(" slave "));
+    expect(&mut source, "MULTI;INCR {b}0;INCR {b}1;EXEC", "-TRYAGAIN");
+    expect(&mut source, "MULTI;INCR {b}0;EXEC", "-ASK");
 }
 
 #[test]
