@@ -95,6 +95,11 @@ fn a_source_that_can_fail_over_redirects_a_transaction_only_when_all_its_keys_ha
     wait_until("it knows its replica", || source.line("CLUSTER NODES").text().contains(" slave "));
     expect(&mut source, "MULTI;INCR {b}0;INCR {b}1;EXEC", "-TRYAGAIN");
     expect(&mut source, "MULTI;INCR {b}0;EXEC", "-ASK");
+    expect(
+        &mut it.source.client_on(0),
+        "MULTI;INCR {b}0;EVAL \"redis.call('INCR',KEYS[1])\" 1 {b}1;EXEC",
+        "-TRYAGAIN",
+    );
 }
 
 #[test]

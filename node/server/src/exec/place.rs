@@ -98,7 +98,7 @@ pub fn place_request(
 }
 
 /// Whether the target of `slot` may have or get copies that a later MIGRATE replaces, as after a failover of this node.
-fn may_leave_copies(core: &Core, slot: Slot) -> bool {
+pub fn may_leave_copies(core: &Core, slot: Slot) -> bool {
     let Core { cluster, migration, .. } = core;
     cluster.config().synchronous
         || cluster.has_replicas()

@@ -18,6 +18,7 @@ use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::exec::admission;
+use crate::exec::place::may_leave_copies;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
@@ -127,6 +128,13 @@ fn route_key(
         Route::Here => Ok(None),
         // The client would take all keys of its request to the target, which may have only a copy of the others.
         _ if is_split || matches!(route, Route::Ask(_)) && core.cluster.is_move_interrupted(slot) => {
+            Err(Obstacle::Route(route::TRY_AGAIN))
+        }
+        Route::Ask(_)
+            if question.demand.flags & MAY_WRITE != 0
+                && may_leave_copies(core, slot)
+                && core.data.keys().total_in_slot(slot) > 0 =>
+        {
             Err(Obstacle::Route(route::TRY_AGAIN))
         }
         _ => Err(Obstacle::Route(route::refusal(route, &core.cluster, slot, route_flags.transport))),
