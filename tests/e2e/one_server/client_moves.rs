@@ -74,6 +74,21 @@ fn connections_whose_scripts_take_turns_gather_on_one_core() {
 }
 
 #[test]
+fn a_worker_that_pops_from_several_cores_moves_to_its_first_list() {
+    let server = server();
+    let (mut worker, mut producer) = (server.client_on(0), server.client_on(1));
+    let mut run_job = |producer: &mut Client| {
+        expect(producer, "LPUSH a job", ":1");
+        expect(&mut worker, "BRPOP a b 0", "*[a, job]");
+    };
+    wait_until("it has moved", || {
+        (0..20).for_each(|_| run_job(&mut producer));
+        moves(&mut producer) == 1
+    });
+    run_job(&mut producer);
+}
+
+#[test]
 fn a_connection_that_others_know_by_its_place_stays() {
     let server = server();
     let [mut tracker, mut target, mut watcher] = [(); 3].map(|()| server.client_on(0));

@@ -15,15 +15,16 @@ use base::key_slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use runtime::allocator;
+use smallvec::SmallVec;
 use store::DbIndex;
 
 use crate::blocking::Blocked;
 use crate::blocking::serve::run_again;
 use crate::command::Demand;
+use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::exec::admission;
-use crate::mesh::Mesh;
 use crate::process::session::SessionId;
 use crate::writes::{in_database, key_exists};
 
@@ -75,52 +76,44 @@ pub struct Search {
     /// A copy of its wait.
     wait: Blocked,
     /// The core of each key.
-    owners: Vec<u16>,
+    owners: Cores,
     /// The number of keys that were missing.
     passed: usize,
 }
 
 /// The first of `keys` that exists.
-pub fn first_existing<'a, K: AsRef<[u8]> + ?Sized>(
-    core: &mut Core,
-    db: DbIndex,
-    keys: &[&'a K],
-) -> Option<&'a K> {
-    in_database(core, db, |core| keys.iter().copied().find(|key| key_exists(core, key.as_ref())))
+pub fn first_existing<'a, K: AsRef<[u8]>>(core: &mut Core, db: DbIndex, keys: &'a [K]) -> Option<&'a [u8]> {
+    in_database(core, db, |core| keys.iter().map(K::as_ref).find(|key| key_exists(core, key)))
 }
 
 /// Keeps the wait of a client of this core, whose first keys are here and missing, and searches the others at their `owners`.
-pub fn begin_search(core: &mut Core, mut wait: Blocked, owners: Vec<u16>) {
+pub fn begin_search(core: &mut Core, mut wait: Blocked, owners: &[u16]) {
+    let (session, passed) = (wait.context.session, wait.keys().len());
     wait.claim = Some(WaitClaim::new());
-    let wait = core.blocked.add_home(wait, &owners);
-    go_on(&mut core.mesh, wait, &owners, wait.keys().len());
+    core.blocked.add_home(wait, owners);
     core.update_event_recording();
+    go_on(core, session, owners, passed);
 }
 
-fn go_on(mesh: &mut Mesh<Message>, wait: &Blocked, owners: &[u16], passed: usize) {
+fn go_on(core: &mut Core, session: SessionId, owners: &[u16], passed: usize) {
+    let Some(wait) = core.blocked.get(session) else { return };
     let Some(next) = owners.get(passed) else { return wait.claim().into_iter().for_each(WaitClaim::settle) };
-    mesh.send(*next, || {
-        Message::Search(Box::new(Search { wait: wait.copied(), owners: owners.to_vec(), passed }))
+    core.mesh.send(*next, || {
+        Message::Search(Box::new(Search { wait: wait.copied(), owners: owners.into(), passed }))
     });
 }
 
 /// Looks at the next keys of a search, which should be on this core.
 pub fn continue_search(core: &mut Core, Search { wait, owners, passed }: Search) {
     let (session, own) = (wait.context.session, core.env.index());
-    let Some(claim) = wait.claim().filter(|claim| claim.is_searching()) else { return };
+    let Some(claim) = wait.claim().filter(|claim| claim.is_searching()).cloned() else { return };
     let end = passed + owners[passed..].iter().take_while(|core| **core == own).count();
-    let keys: Vec<Bytes> = wait
-        .all_keys()
-        .into_iter()
-        .zip(&owners[..end])
-        .filter(|(_, core)| **core == own)
-        .map(|(key, _)| key)
-        .collect();
-    core.blocked.set_keys(&wait, keys);
+    let keys = core.blocked.own_keys(&wait.all_keys(), &owners[..end]);
+    core.blocked.set_keys(wait, keys);
     core.update_event_recording();
     match try_pop(core, session) {
         Pop::Done => {}
-        Pop::Nothing => return go_on(&mut core.mesh, &wait, &owners, end),
+        Pop::Nothing => return go_on(core, session, &owners, end),
         Pop::NeedsLock => {
             probe::mark(Mark::SearchNeedsLock);
             claim.settle();
@@ -141,7 +134,8 @@ pub(super) enum Pop {
 }
 
 fn may_pop(core: &Core, wait: &Blocked) -> bool {
-    !core.coordinator.in_transaction()
+    wait.claim().is_some()
+        && !core.coordinator.in_transaction()
         && !core.env.process().any_core_holds_writes()
         && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
         && wait.keys().iter().all(|key| core.admits_writes_in(key_slot(key)))
@@ -150,14 +144,15 @@ fn may_pop(core: &Core, wait: &Blocked) -> bool {
 /// Serves a cross-core wait from the first of its keys on this core that exists.
 pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
     let Some(wait) = core.blocked.get(session) else { return Pop::Done };
-    let Some(claim) = wait.claim().filter(|_| may_pop(core, wait)).cloned() else {
+    if !may_pop(core, wait) {
         return Pop::NeedsLock;
-    };
-    let (db, own_keys, all_keys) = (wait.context.db, wait.keys().to_vec(), wait.all_keys());
-    let Some(key) = first_existing(core, db, &Vec::from_iter(&own_keys)) else { return Pop::Nothing };
+    }
+    let (db, own_keys) = (wait.context.db, SmallVec::<[Bytes; 4]>::from(wait.keys()));
+    let Some(key) = first_existing(core, db, &own_keys) else { return Pop::Nothing };
+    let Some(wait) = core.blocked.get(session) else { return Pop::Done };
     // The command runs with all its keys, so it must not find a leftover of an earlier one that is elsewhere. And a queued
     // transaction may have filled that key, of which a third core may have told already.
-    let is_in_doubt = |other: &Bytes| {
+    let is_in_doubt = |other: &[u8]| {
         let slot = key_slot(other);
         !core.cluster.serves(slot)
             && (core.data.keys().total_in_slot(slot) > 0
@@ -166,10 +161,10 @@ pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
                     .serving_sibling(slot)
                     .is_none_or(|core_index| core.mesh.gates().may_fill(core_index, slot)))
     };
-    if all_keys.iter().take_while(|other| *other != key).any(is_in_doubt) {
+    if wait.all_keys().into_iter().take_while(|other| *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;
     }
-    if claim.take() {
+    if wait.claim().is_some_and(WaitClaim::take) {
         probe::mark(Mark::ClaimIsTakenToPop);
         run_again(core, session, Some(key_slot(key)));
     }

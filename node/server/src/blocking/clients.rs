@@ -17,7 +17,8 @@ use store::{EntryRef, Type};
 use crate::blocking::WaitClaim;
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
-use crate::coordinator::{CoreSet, distinct};
+use crate::coordinator::{CoreSet, Cores, distinct};
+use crate::mesh::frame::Words;
 use crate::process::session::SessionId;
 use crate::route::serving_core;
 
@@ -27,7 +28,7 @@ pub enum Scope {
     /// Its keys are in one slot.
     OneSlot,
     /// The wait on the core of its client, with the cores that have copies.
-    Home(Vec<u16>),
+    Home(Cores),
     /// A copy, which only keeps the client's place at the keys.
     Copy,
 }
@@ -89,6 +90,11 @@ pub struct BlockedClients {
     core: u16,
 }
 
+/// Copies that share no memory with `words`.
+pub fn copies(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Bytes> {
+    words.into_iter().map(|word| Bytes::copy_from_slice(word.as_ref())).collect()
+}
+
 impl Blocked {
     /// Blocks the command `command` with `args`, as `block` asks.
     pub fn new(
@@ -143,9 +149,9 @@ impl Blocked {
     }
 
     /// All keys that its command names.
-    pub(super) fn all_keys(&self) -> Vec<Bytes> {
-        let (words, mut keys): (Vec<&[u8]>, _) = (self.args.iter().map(|arg| &arg[..]).collect(), Vec::new());
-        let _ = self.command.each_key(&Args::new(&words), &mut |at| keys.push(self.args[at].clone()));
+    pub(super) fn all_keys(&self) -> Words<'_> {
+        let (words, mut keys) = (self.words(), Words::new());
+        let _ = self.command.each_key(&Args::new(&words), &mut |at| keys.push(words[at]));
         keys
     }
 
@@ -153,8 +159,9 @@ impl Blocked {
         self.command
     }
 
-    pub fn args(&self) -> &[Bytes] {
-        &self.args
+    /// Its arguments, for [`Args::new`].
+    pub fn words(&self) -> Words<'_> {
+        self.args.iter().map(|arg| &arg[..]).collect()
     }
 
     /// The protocol version of the reply.
@@ -174,10 +181,9 @@ impl Blocked {
 
     /// A copy for another core, which shares no memory with this one.
     pub fn copied(&self) -> Blocked {
-        let copy = |words: &[Bytes]| words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
         Blocked {
-            args: copy(&self.args),
-            keys: copy(&self.keys),
+            args: copies(&self.args),
+            keys: copies(&self.keys),
             scope: self.scope.clone(),
             claim: self.claim.clone(),
             ..*self
@@ -319,22 +325,27 @@ impl BlockedClients {
     /// Adds the cross-core wait of a client of this core, whose keys have these `owners`. If the client waits already, it
     /// keeps its place, its timeout and its claim.
     pub fn add_home(&mut self, mut wait: Blocked, owners: &[u16]) -> &Blocked {
-        let (session, mut cores) = (wait.context.session, vec![self.core]);
+        let (session, mut cores) = (wait.context.session, Cores::from_slice(&[self.core]));
         if let Some(Blocked { scope: Scope::Home(earlier), serial, deadline_ms, claim, .. }) =
             self.remove(session)
         {
             (cores, wait.serial, wait.deadline_ms, wait.claim) = (earlier, serial, deadline_ms, claim);
         }
-        wait.scope = Scope::Home(distinct(cores.iter().chain(owners).copied()).to_vec());
+        wait.scope = Scope::Home(distinct(cores.iter().chain(owners).copied()));
         self.add(session, wait);
         &self.sessions[&session]
     }
 
-    /// Puts a cross-core wait into the queues of `keys` on this core, and of no others.
-    pub fn set_keys(&mut self, wait: &Blocked, keys: Vec<Bytes>) {
-        let own = self.remove(wait.context.session).filter(|own| own.serial == wait.serial);
-        let own = own.unwrap_or_else(|| Blocked { scope: Scope::Copy, deadline_ms: None, ..wait.copied() });
-        self.add(wait.context.session, Blocked { keys, ..own });
+    /// Those of `keys` for which `owners` names this core.
+    pub fn own_keys(&self, keys: &[&[u8]], owners: &[u16]) -> Vec<Bytes> {
+        copies(keys.iter().zip(owners).filter(|(_, owner)| **owner == self.core).map(|(key, _)| key))
+    }
+
+    /// Puts a cross-core wait into the queues of `keys` on this core, and of no others. If it is new here, `copy` stands for it.
+    pub fn set_keys(&mut self, copy: Blocked, keys: Vec<Bytes>) {
+        let own = self.remove(copy.context.session).filter(|own| own.serial == copy.serial);
+        let own = own.unwrap_or(Blocked { scope: Scope::Copy, deadline_ms: None, ..copy });
+        self.add(own.context.session, Blocked { keys, ..own });
     }
 
     /// Changes when a wait times out.

@@ -5,8 +5,8 @@
 //! finds nothing keeps its place.
 //!
 //! A command of the ingress with keys in several slots is a *cross-core wait*. The core of its client has the wait, and
-//! each other core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` runs
-//! such commands again, as cross-core transactions.
+//! each other core with one of its keys has a copy. Each lists its own keys only. `ingress::cross_core::blocked` starts
+//! such commands, and runs them again as cross-core transactions.
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
 //! - `claims`: how a pop on several cores waits and is served without such a transaction.
@@ -27,7 +27,7 @@ mod tests;
 pub mod unblock;
 
 pub use claims::{Search, WaitClaim, begin_search, continue_search, first_existing};
-pub use clients::{Blocked, BlockedClients};
+pub use clients::{Blocked, BlockedClients, copies};
 pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};

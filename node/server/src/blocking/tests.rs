@@ -39,7 +39,7 @@ fn wait_of(session: SessionId, key: &'static str, deadline_ms: Option<u64>) -> B
 fn add_copy(blocked: &mut BlockedClients, session: SessionId, key: &'static str, serial: u64) {
     let mut wait = wait_of(session, key, None);
     wait.serial = serial;
-    blocked.set_keys(&wait, vec![key.into()]);
+    blocked.set_keys(wait, vec![key.into()]);
 }
 
 #[test]

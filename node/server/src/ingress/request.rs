@@ -1,7 +1,7 @@
 //! Chooses the way of a request on the ingress.
 
-use base::Slot;
 use base::probe::{self, Mark};
+use base::{Slot, key_slot};
 use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
 use config::ParallelScripts;
@@ -178,7 +178,8 @@ pub fn run_request(
         }
         let has_passed_gates = queued::start(core, client, command, args);
         if !has_passed_gates {
-            return cross_core::begin(core, client, command, args);
+            return cross_core::start_pop(core, client, command, args)
+                .unwrap_or_else(|| cross_core::begin(core, client, command, args));
         }
         Ok(())
     } else if command.has_rule(table::AFTER_EARLIER) && client.has_reply_queue() {
@@ -196,7 +197,15 @@ pub fn run_request(
 
 /// Draws the connection of a request that may use any core to where it costs least (`client::affinity`).
 pub fn vote(core: &Core, client: &mut Client, command: CommandRef, args: &Args<'_>, keys: KeySlots) {
-    if let KeySlots::In(slot) = keys {
+    let slot = match keys {
+        KeySlots::In(slot) => Some(slot),
+        // Its search always begins there, and may end there.
+        _ if cross_core::is_pop(command) => {
+            cross_core::keys_of(command, args).first().map(|key| key_slot(key))
+        }
+        _ => None,
+    };
+    if let Some(slot) = slot {
         client.vote(core.cluster.serving_sibling(slot).unwrap_or(core.env.index()));
     } else if command.is_script()
         && core.scripting.keys_of(core.env.config(), command, args) == ScriptKeys::Unknown

@@ -34,7 +34,7 @@ pub fn describe(core: &Core, client: &Client) -> String {
     let queue_bytes: usize =
         queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());
     let argument_bytes: usize =
-        core.blocked.get(session).map_or(0, |blocked| blocked.args().iter().map(|arg| arg.len()).sum());
+        core.blocked.get(session).map_or(0, |blocked| blocked.words().iter().map(|arg| arg.len()).sum());
     let (input, input_memory) = (client.input_len(), client.input_memory());
     let sending = client.sending_len();
     let overflow = client.unsent().saturating_sub(REPLY_BUFFER);

@@ -4,11 +4,11 @@
 //! - One that treats each key alike (MGET, MSET, DEL) is cut into a piece for each core.
 //! - Any other runs where it writes, and the other cores lend it their keys (`lend`).
 
-use bytes::Bytes;
 use commands::table::{CommandRef, Condition, CrossCore, Split};
 use commands::{Args, Block, CommandResult, table};
 use resp::{IntegerText, ParsedReply, Proto, Reply};
 
+use crate::blocking::copies;
 use crate::client::assembly::merge_split;
 use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
@@ -67,11 +67,6 @@ pub(in crate::ingress) fn keys_of<'a>(command: CommandRef, args: &'a Args<'_>) -
         keys.clear();
     }
     keys
-}
-
-/// Copies that share no memory with `words`.
-pub(in crate::ingress) fn copies(words: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Vec<Bytes> {
-    words.into_iter().map(|word| Bytes::copy_from_slice(word.as_ref())).collect()
 }
 
 /// Runs a data command that was admitted, on whichever cores have its keys.

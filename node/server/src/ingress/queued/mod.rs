@@ -5,19 +5,17 @@
 //! - `outbox`: collects the commands of pipelines.
 //! - `plan`: cuts a command or a transaction into pieces.
 //! - `run`: what the gate of a core admits, and how the core runs its pieces.
-//! - `pop`: blocking pops on keys of several slots.
 //!
 //! What cannot run this way is left to `ingress::cross_core`.
 
 mod outbox;
 mod plan;
-mod pop;
 mod run;
 
 use base::key_slot;
 use base::probe::{self, Mark};
 use commands::Args;
-use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Lend, Run, ServerCommand};
+use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Run, ServerCommand};
 pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
 use runtime::clock::TscInstant;
@@ -92,9 +90,6 @@ pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRe
 pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
     let plan = match command.cross_core {
         _ if core.env.process().core_count() == 1 => None,
-        CrossCore::Lend(Lend::FirstExisting) if command.may_block(args) => {
-            return pop::start(core, client, command, args);
-        }
         CrossCore::Exec => Plan::of_transaction(core, client),
         _ if command.may_block(args) => None,
         _ => Plan::of_command(core, client, command, args),
