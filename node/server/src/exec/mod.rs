@@ -41,11 +41,10 @@ use crate::core::Core;
 use crate::definitions::indexes;
 use crate::exec::admission::check_client;
 use crate::exec::multi::{exec_flags, is_exec, passes_multi};
-use crate::exec::place::{Place, check_place, place_request, place_transaction};
+use crate::exec::place::{Place, check_place, check_transaction, place_request};
 use crate::exec::request::ResolvedRequest;
 use crate::group::Role;
 use crate::ingress::{Next, Path, Via};
-use crate::pubsub::monitor;
 use crate::relay::{self, Verdict};
 use crate::scripts::Reach;
 use crate::telemetry::{Telemetry, Way};
@@ -308,30 +307,22 @@ impl Core {
         admitted
     }
 
-    /// Runs an EXEC that needs only one core: here, or on the sibling that serves its slot.
+    /// Runs an EXEC that needs only this core.
     fn run_exec(&mut self, client: &mut Client, command: CommandRef, args: &Args<'_>) -> CommandResult {
-        match place_transaction(self, client, command) {
-            Ok(Some((core, slot))) => {
-                count_way(&mut self.telemetry, client, core);
-                ingress::forward_transaction(self, client, command, core, slot);
-                monitor::notify_monitors(self, client, command, args, core);
-                Ok(())
-            }
-            Ok(None) => {
-                if let Some(transaction) = client.transaction().filter(|_| self.cluster.has_open_slots())
-                    && !transaction.has_errors()
-                    && let Err(error) =
-                        Reach::of_queue(self, transaction.queue()).check_open_slots(&self.cluster, &[])
-                {
-                    return self.turn_away(client, command, Obstacle::Route(error));
-                }
-                if client.is_ingress() {
-                    count_way(&mut self.telemetry, client, self.env.index());
-                }
-                self.call(client, command, args, None)
-            }
-            Err(obstacle) => self.turn_away(client, command, obstacle),
+        if let Err(obstacle) = check_transaction(self, client, command) {
+            return self.turn_away(client, command, obstacle);
         }
+        if let Some(transaction) = client.transaction().filter(|_| self.cluster.has_open_slots())
+            && !transaction.has_errors()
+            && let Err(error) =
+                Reach::of_queue(self, transaction.queue()).check_open_slots(&self.cluster, &[])
+        {
+            return self.turn_away(client, command, Obstacle::Route(error));
+        }
+        if client.is_ingress() {
+            count_way(&mut self.telemetry, client, self.env.index());
+        }
+        self.call(client, command, args, None)
     }
 }
 

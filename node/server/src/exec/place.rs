@@ -141,27 +141,19 @@ fn sibling_of(cluster: &Cluster, client: &Client, route: &Route) -> Option<u16> 
     }
 }
 
-/// The sibling that gets the client's transaction, and its slot. `None` if it may run here, or if EXEC has an error
-/// of its own to reply.
-pub fn place_transaction(
-    core: &Core,
-    client: &Client,
-    exec: CommandRef,
-) -> Result<Option<(u16, Slot)>, Obstacle> {
+/// Whether the client's transaction may run here. It passes if EXEC has an error of its own to reply.
+pub fn check_transaction(core: &Core, client: &Client, exec: CommandRef) -> Result<(), Obstacle> {
     let Some(transaction) = client.transaction().filter(|t| t.is_queueing() && !t.has_errors()) else {
-        return Ok(None);
+        return Ok(());
     };
     if transaction.is_cross_slot() {
         return Err(Obstacle::Route(CROSS_SLOT));
     }
     let mut is_migrating = false;
     if let Some(slot) = transaction.slot() {
-        let sibling = route_transaction(core, client, transaction, exec, slot)?;
+        route_transaction(core, client, transaction, exec, slot)?;
         if client.is_ingress() && core.migration.waits_for_barrier(slot) {
             return Err(Obstacle::Later);
-        }
-        if let Some(core_index) = sibling {
-            return Ok(Some((core_index, slot)));
         }
         is_migrating = transaction.has_writes() && core.migration.holds_writes_in(slot)
             || core.migration.holds_reads_in(slot);
@@ -171,17 +163,17 @@ pub fn place_transaction(
             is_migrating || core.migration.holds_unnamed_writes(queued.command, queued.command.flags);
         check_owner(core, Demand::request(queued.command, queued.flags), is_migrating)
     };
-    transaction.queue().iter().try_for_each(check).map(|()| None)
+    transaction.queue().iter().try_for_each(check)
 }
 
-/// The sibling that serves the slot of a transaction; `None` for this core.
+/// Whether the keys of a transaction are on this core.
 fn route_transaction(
     core: &Core,
     client: &Client,
     transaction: &Transaction,
     exec: CommandRef,
     slot: Slot,
-) -> Result<Option<u16>, Obstacle> {
+) -> Result<(), Obstacle> {
     let writes = transaction.queue().iter().find(|q| q.command.has(commands::table::WRITE));
     let sample = writes.or(transaction.queue().first()).map_or(exec, |queued| queued.command);
     let route_flags = RouteFlags {
@@ -192,13 +184,13 @@ fn route_transaction(
     };
     let presence = || present_keys(&core.data, transaction, slot);
     match route::route(&core.cluster, sample.command, slot, route_flags, presence) {
-        Route::Here => Ok(None),
+        Route::Here => Ok(()),
         Route::Ask(_) if transaction.has_writes() && core.migration.holds_writes_in(slot) => {
             Err(Obstacle::Later)
         }
-        elsewhere => sibling_of(&core.cluster, client, &elsewhere).map(Some).ok_or_else(|| {
-            Obstacle::Route(route::refusal(elsewhere, &core.cluster, slot, route_flags.transport))
-        }),
+        elsewhere => {
+            Err(Obstacle::Route(route::refusal(elsewhere, &core.cluster, slot, route_flags.transport)))
+        }
     }
 }
 

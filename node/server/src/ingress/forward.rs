@@ -146,20 +146,14 @@ pub(super) fn reserve_reply(clients: &mut Clients, client: &mut Client, entry: R
 #[inline]
 pub(super) fn send_request(core: &mut Core, header: &Header, args: &Args<'_>, core_index: u16) {
     core.telemetry.count_forwarded();
-    write_frame(core, header, args, core_index);
+    if let Some(out) = core.mesh.requests(core_index) {
+        frame::write_request(out, header, args);
+    }
 }
 
 /// Sends a request to all siblings.
 pub(super) fn send_to_all(core: &mut Core, header: &Header, args: &Args<'_>) {
     core.mesh.siblings().for_each(|core_index| send_request(core, header, args, core_index));
-}
-
-/// Sends a further frame of a request.
-#[inline]
-pub(super) fn write_frame(core: &mut Core, header: &Header, args: &Args<'_>, core_index: u16) {
-    if let Some(out) = core.mesh.requests(core_index) {
-        frame::write_request(out, header, args);
-    }
 }
 
 /// What a sibling must know of a request and its client.

@@ -1,4 +1,4 @@
-//! Runs the commands and transactions that siblings have forwarded.
+//! Runs the commands that siblings have forwarded.
 
 use std::iter;
 
@@ -6,14 +6,13 @@ use base::probe::{self, Mark};
 use bytes::Bytes;
 use cluster::{ClientTransport, Cluster};
 use commands::table::{self, Run};
-use commands::{Args, CommandResult, Error, Origin};
+use commands::{Args, CommandResult, Origin};
 use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::blocking::{confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
-use crate::client::transaction::exec_abort_for;
 use crate::command::{Demand, Obstacle};
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
@@ -22,14 +21,14 @@ use crate::eviction::make_room;
 use crate::exec::admission;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
-use crate::ingress::{answers, count_call, count_script_call};
+use crate::ingress::{answers, count_script_call};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
 use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
-use crate::scripts::{Caller, Reach, with_internal_client};
-use crate::writes::{end_watches, watch_key};
+use crate::scripts::{Caller, with_internal_client};
+use crate::writes::watch_key;
 use crate::{prefetch, scripts, tracking};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the
@@ -41,8 +40,6 @@ const HOPS_MAX: u8 = 64;
 struct Forwarded<'a> {
     header: &'a Header,
     args: &'a Args<'a>,
-    /// For a transaction: the frames of its commands.
-    queue: &'a [u8],
     /// It has come through the gate, so it must not wait, and no other request may run before the rest of its piece.
     is_ordered: bool,
 }
@@ -67,12 +64,11 @@ pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool)
             unforeseen = prefetch_frames(core, frames);
         }
         let header = frame::read_request_into(&mut frames, &mut words);
-        let queue = if header.kind == Kind::Exec { take_queue(&words, &mut frames) } else { &[] };
         let whole = &start[..start.len() - frames.len()];
         core.telemetry.begin_request(whole.len());
         if !try_forwarded(
             core,
-            Forwarded { header: &header, args: &Args::new(&words), queue, is_ordered },
+            Forwarded { header: &header, args: &Args::new(&words), is_ordered },
             &mut reply,
         ) {
             core.postponed.push_frames(header.session, whole);
@@ -100,8 +96,7 @@ pub fn run_large_request(core: &mut Core, header: &Header, buffers: Vec<Vec<u8>>
     let args = &Args::from_buffers(&words, &buffers);
     core.env.update_clock();
     core.telemetry.begin_request(args.request_len());
-    if !try_forwarded(core, Forwarded { header, args, queue: &[], is_ordered: false }, &mut Reply::default())
-    {
+    if !try_forwarded(core, Forwarded { header, args, is_ordered: false }, &mut Reply::default()) {
         let mut frames = Vec::new();
         frame::write_request(&mut frames, header, args);
         core.postponed.push_frames(header.session, &frames);
@@ -152,7 +147,7 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         Ok(None) => run_forwarded(core, request, reply),
         Ok(Some(hop)) => {
             probe::mark(Mark::ForwardedCommandFollowsSlot);
-            pass_on(core, request, hop, reply);
+            pass_on(core, request, hop);
             Ok(())
         }
         Err(obstacle) => refuse_forwarded(core, header, obstacle),
@@ -185,31 +180,13 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
 /// Checks a request as a whole. `None` if it may run here.
 #[inline(always)]
 fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop>, Obstacle> {
-    let Forwarded { header, args, queue, .. } = request;
+    let Forwarded { header, args, .. } = request;
     if core.postponed.has_commands_of(header.session) {
         return Err(Obstacle::Later);
     }
     make_room(core);
     match header.kind {
         Kind::Run | Kind::Asking => admit_frame(core, header, args, !request.is_ordered),
-        Kind::Exec => {
-            for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
-                match admit_frame(core, &Header { hops: header.hops, ..queued }, &Args::new(&words), true)? {
-                    None => {}
-                    // MIGRATE may have taken only some of the transaction's keys.
-                    Some((_, Kind::Asking)) => return Err(Obstacle::Route(TRY_AGAIN)),
-                    Some((core_index, _)) => return Ok(Some((core_index, Kind::Exec))),
-                }
-            }
-            if core.cluster.has_open_slots() {
-                let mut reach = Reach::default();
-                for (queued, words) in each_frame(queue).filter(|(queued, _)| queued.kind != Kind::Refused) {
-                    reach.add_command(queued.command(), &Args::new(&words));
-                }
-                reach.check_open_slots(&core.cluster, &[]).map_err(Obstacle::Route)?;
-            }
-            Ok(None)
-        }
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
         // It does not wait, because the core that received the command has checked its own pause.
         Kind::Part => {
@@ -222,13 +199,13 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
                 admitted => admitted.map(|()| None),
             }
         }
-        Kind::Report | Kind::Watch | Kind::Forget | Kind::Queued | Kind::Refused => Ok(None),
+        Kind::Report | Kind::Watch | Kind::Forget | Kind::Queued | Kind::Watched => Ok(None),
     }
 }
 
 /// Routes and checks one command.
 #[inline(always)]
-fn admit_frame(
+pub(super) fn admit_frame(
     core: &Core,
     header: &Header,
     args: &Args<'_>,
@@ -278,40 +255,29 @@ fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, 
     })
 }
 
-/// Sends a request after its keys. A transaction whose watched keys have changed or left ends here.
-fn pass_on(core: &mut Core, request: Forwarded<'_>, (core_index, kind): Hop, reply: &mut Reply) {
-    let Forwarded { header, args, queue, .. } = request;
-    if kind == Kind::Exec && end_watches(core, header.session) {
-        return reply.null_array();
-    }
+/// Sends a request after its keys.
+fn pass_on(core: &mut Core, request: Forwarded<'_>, (core_index, kind): Hop) {
+    let Forwarded { header, args, .. } = request;
     if let Some(out) = core.mesh.requests(core_index) {
         frame::write_request(out, &Header { kind, hops: header.hops + 1, ..*header }, args);
-        out.extend_from_slice(queue);
     }
 }
 
 fn refuse_forwarded(core: &mut Core, header: &Header, obstacle: Obstacle) -> CommandResult {
     probe::mark(Mark::ForwardedCommandIsRefused);
-    if header.kind == Kind::Exec {
-        end_watches(core, header.session);
-    }
-    let error = match obstacle {
-        Obstacle::State(reason) if header.kind == Kind::Exec => exec_abort_for(&reason),
-        obstacle => obstacle.into_error(),
-    };
+    let error = obstacle.into_error();
     if header.counts { core.telemetry.reject_command(header.command(), error) } else { Err(error) }
 }
 
 /// Runs a request that was admitted.
 #[inline(always)]
 fn run_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> CommandResult {
-    let Forwarded { header, args, queue, .. } = request;
+    let Forwarded { header, args, .. } = request;
     match header.kind {
-        Kind::Run | Kind::Asking | Kind::Queued | Kind::Refused | Kind::Part => {
-            return run_frame(core, header, args, reply, true);
+        Kind::Run | Kind::Asking | Kind::Queued | Kind::Watched | Kind::Part => {
+            return run_frame(core, header, args, reply);
         }
         Kind::Report => report_to_sibling(core, header, args, reply),
-        Kind::Exec => exec_frames(core, header, queue_len(args), queue, reply),
         Kind::Watch => watch_frame(core, header, args, reply),
         Kind::Forget => core.forget_session(header.session),
     }
@@ -326,16 +292,7 @@ pub(super) fn context_of(header: &Header, may_block: bool) -> ExecContext {
     ExecContext { session, reply_seq, db, origin: Origin::Ingress, may_block, no_touch, user, tracks, counts }
 }
 
-fn run_frame(
-    core: &mut Core,
-    header: &Header,
-    args: &Args<'_>,
-    reply: &mut Reply,
-    may_block: bool,
-) -> CommandResult {
-    if header.kind == Kind::Refused {
-        return Err(Error::text(String::from_utf8_lossy(args[0]).into_owned()));
-    }
+fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let command = header.command();
     let own_args;
     let args = match args.split_last().filter(|_| header.is_confined) {
@@ -346,12 +303,8 @@ fn run_frame(
         }
         None => args,
     };
-    if may_block {
-        // Only such a command has a request of its own; commands in a transaction do not.
-        let Core { env, telemetry, .. } = core;
-        telemetry.log_large_request(env, command, args);
-    }
-    let (session, context) = (header.session, context_of(header, may_block));
+    core.telemetry.log_large_request(&core.env, command, args);
+    let (session, context) = (header.session, context_of(header, true));
     match command.run {
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());
@@ -388,26 +341,6 @@ fn report_to_sibling(core: &mut Core, header: &Header, args: &Args<'_>, reply: &
     }
 }
 
-/// Runs a sibling's transaction of `count` commands, which are the frames of `queue`.
-fn exec_frames(core: &mut Core, exec: &Header, count: usize, queue: &[u8], reply: &mut Reply) {
-    core.telemetry.timer().stop();
-    let start = TscInstant::now();
-    if end_watches(core, exec.session) {
-        reply.null_array();
-    } else {
-        core.begin_batch();
-        reply.array(count);
-        for (header, words) in each_frame(queue) {
-            let mark = reply.mark();
-            if let Err(error) = run_frame(core, &header, &Args::new(&words), reply, false) {
-                core.telemetry.fail(reply, mark, &error);
-            }
-        }
-        core.end_batch();
-    }
-    count_call(core, exec.command(), &Args::new(&[b"exec"]), start, false);
-}
-
 /// Watches a key for a sibling's client. If its slot has left, changes would go unseen, so it counts as changed.
 fn watch_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) {
     watch_key(core, header.session, header.db, header.slot, args[1]);
@@ -417,20 +350,6 @@ fn watch_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Re
     reply.ok();
 }
 
-fn each_frame(mut frames: &[u8]) -> impl Iterator<Item = (Header, Words<'_>)> {
+pub(super) fn each_frame(mut frames: &[u8]) -> impl Iterator<Item = (Header, Words<'_>)> {
     iter::from_fn(move || (!frames.is_empty()).then(|| frame::read_request(&mut frames)))
-}
-
-/// Takes the commands of a transaction off the front. `words` are the arguments of its first frame.
-fn take_queue<'a>(words: &[&[u8]], frames: &mut &'a [u8]) -> &'a [u8] {
-    let start = *frames;
-    for _ in 0..queue_len(words) {
-        frame::skip_request(frames);
-    }
-    &start[..start.len() - frames.len()]
-}
-
-/// The number of commands in a transaction, from the arguments of its first frame.
-fn queue_len(words: &[&[u8]]) -> usize {
-    words.first().and_then(|word| resp::parse_integer(word)).unwrap_or(0) as usize
 }

@@ -3,7 +3,7 @@
 //! What a command does here stands in its row of the command table (`commands::table::CrossCore`).
 //!
 //! - `request`: chooses the way of a request, and keeps it behind the earlier ones of its client.
-//! - `forward`, `multi`: send a command, or a transaction on one slot, to the sibling that owns the slot.
+//! - `forward`, `multi`: send a command, or a key to watch, to the sibling that owns the slot.
 //! - `forwarded`: runs what siblings have sent.
 //! - `answers`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
@@ -43,7 +43,7 @@ pub use cross_core::{
 pub use fan_out::on_report;
 pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
-pub use multi::{forward_transaction, watch_on_process};
+pub use multi::watch_on_process;
 pub use queued::{run_pieces, submit_pipelines};
 pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;

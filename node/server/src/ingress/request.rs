@@ -12,7 +12,7 @@ use crate::client::transaction::Transaction;
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::core::Core;
-use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled, serving_sibling};
+use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled};
 use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
 use crate::ingress::forward::{Via, forward};
@@ -228,9 +228,9 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 /// Whether a request must be atomic on any cores, through the gates or under the coordinator lock.
 fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
-        (_, CrossCore::Exec) => client
-            .transaction()
-            .is_some_and(|transaction| needs_more_than_one_slot(core, transaction, client.is_pipelining())),
+        (_, CrossCore::Exec) => {
+            client.transaction().is_some_and(|transaction| needs_more_than_own_slot(core, transaction))
+        }
         (_, CrossCore::Script) => true,
         _ if queued::is_message(command) => queued::has_publisher(core, command, args),
         (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(&core.env, command),
@@ -238,24 +238,22 @@ fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args
     }
 }
 
-/// Whether a transaction runs and needs more than data commands on one slot, with its watched keys on that core. In a
-/// pipeline it is not sent there as a message, for which the next request would wait.
-fn needs_more_than_one_slot(core: &Core, transaction: &Transaction, is_pipelining: bool) -> bool {
-    let is_plain = |slot: Slot| {
-        let siblings = transaction.watched_siblings();
-        let watched_there = match serving_sibling(&core.cluster, slot) {
-            Some(core_index) => {
-                !is_pipelining && !transaction.watches_here() && siblings.iter().all(|one| *one == core_index)
-            }
-            None => siblings.is_empty() && serves_settled(&core.cluster, slot),
-        };
-        watched_there
+/// Whether a transaction runs and needs more than one slot of this core, with its watched keys here.
+fn needs_more_than_own_slot(core: &Core, transaction: &Transaction) -> bool {
+    let is_here = transaction.watched_siblings().is_empty()
+        && transaction.slot().is_some_and(|slot| serves_settled(&core.cluster, slot));
+    transaction.is_queueing() && !transaction.has_errors() && !(is_here && only_slot(transaction).is_some())
+}
+
+/// The slot of a transaction that has nothing but data commands on one slot.
+pub(super) fn only_slot(transaction: &Transaction) -> Option<Slot> {
+    transaction.slot().filter(|slot| {
+        !transaction.is_cross_slot()
             && transaction.queue().iter().all(|queued| {
                 let (row, words) = (&queued.command, queued.words());
                 matches!(row.run, Run::Data(_))
-                    && route::keys_of(row, &Args::new(&words)) == KeySlots::In(slot)
+                    && route::keys_of(row, &Args::new(&words)) == KeySlots::In(*slot)
                     && !row.reads_unnamed_keys()
             })
-    };
-    transaction.is_queueing() && !transaction.has_errors() && !transaction.slot().is_some_and(is_plain)
+    })
 }

@@ -98,7 +98,7 @@ fn a_confirmation_waits_for_an_earlier_forwarded_reply_even_if_replies_are_off()
 
 #[test]
 fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
-    let mut pair = Pair::new(|_| ());
+    let mut pair = Pair::with_open_gates();
     let mut transaction = |is_disturbed: bool| {
         assert_eq!(pair.request("WATCH a"), "+OK");
         if is_disturbed {
@@ -111,6 +111,27 @@ fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
     };
     assert_eq!(transaction(false), "*1 :1");
     assert_eq!(transaction(true), "*-1");
+}
+
+#[test]
+fn the_owner_refuses_a_transaction_on_one_slot_as_a_whole_and_ends_its_watches() {
+    let mut pair = Pair::with_open_gates();
+    for line in ["WATCH a", "MULTI", "GET a", "INCR a"] {
+        pair.request(line);
+    }
+    pair.ask_sibling("CONFIG SET min-replicas-to-write 1");
+    pair.cores[1].mesh.gates_mut().end_closure();
+    pair.cores[1].update_gate();
+    assert!(pair.request("EXEC").starts_with("-EXECABORT Transaction discarded because of: NOREPLICAS"));
+    assert!(pair.cores[1].watch.is_empty());
+}
+
+#[test]
+fn a_pipeline_goes_on_behind_a_transaction_that_watches_its_slot() {
+    let mut pair = Pair::with_open_gates();
+    pair.request("WATCH a");
+    pair.send_pipeline(&["MULTI", "INCR a", "EXEC", "MULTI", "INCR a", "EXEC", "INCR a"]);
+    assert_eq!(pair.exchange(), "+OK +QUEUED *1 :1 +OK +QUEUED *1 :2 :3");
 }
 
 #[test]

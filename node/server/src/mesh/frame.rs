@@ -30,22 +30,20 @@ use crate::process::session::SessionId;
 pub enum Kind {
     /// Run the command.
     Run = 0,
-    /// Run the commands in the following frames as a transaction. The only argument is their number.
-    Exec = 1,
     /// A command of a transaction.
-    Queued = 2,
+    Queued = 1,
+    /// The same if the client watches keys of the receiver.
+    Watched = 2,
     /// WATCH the keys.
     Watch = 3,
     /// Remove the session's watched keys and cancel its blocked command.
     Forget = 4,
     /// Run the command although its slot is still being imported (ASKING).
-    Asking = 6,
-    /// A command of a transaction for which the user has no permission. The argument is the error to reply.
-    Refused = 5,
+    Asking = 5,
     /// Run this core's part of a command that runs on all cores.
-    Part = 7,
+    Part = 6,
     /// Collect this core's part of a report.
-    Report = 8,
+    Report = 7,
 }
 
 /// The header of a request.
@@ -207,13 +205,12 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
     let fixed: &[u8; FIXED_LEN] = &take(rest);
     let kind = match fixed[0] {
         0 => Kind::Run,
-        1 => Kind::Exec,
-        2 => Kind::Queued,
+        1 => Kind::Queued,
+        2 => Kind::Watched,
         3 => Kind::Watch,
-        5 => Kind::Refused,
-        6 => Kind::Asking,
-        7 => Kind::Part,
-        8 => Kind::Report,
+        5 => Kind::Asking,
+        6 => Kind::Part,
+        7 => Kind::Report,
         _ => Kind::Forget,
     };
     let flags = fixed[1];

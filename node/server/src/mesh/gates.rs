@@ -30,7 +30,7 @@ pub enum Admits {
     /// Those that only deliver a published message.
     #[default]
     Messages,
-    /// The commands of pipelines. Each runs or is refused, but none is postponed.
+    /// The commands of pipelines, and transactions on one slot. Each runs or is refused, but none is postponed.
     Commands,
     /// The parts of transactions that write on no core. They are never refused.
     Reads,

@@ -1,7 +1,7 @@
 //! MULTI, EXEC, DISCARD, WATCH, UNWATCH.
 //!
-//! On the ingress port a transaction runs across cores (`ingress::cross_core`), unless it needs nothing but one slot.
-//! Then it is sent to the core that serves the slot.
+//! On the ingress port a transaction that needs other cores is queued at their gates (`ingress::queued`). If that is not
+//! possible, it runs here and holds them (`ingress::cross_core`).
 
 use base::key_slot;
 use commands::{CommandResult, Error};

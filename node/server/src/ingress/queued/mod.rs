@@ -4,13 +4,14 @@
 //! - This file: how a request is queued.
 //! - `outbox`: collects the commands of pipelines.
 //! - `plan`: cuts a command or a transaction into pieces.
-//! - `run`: what the gate of a core admits, and how the core runs its pieces.
+//! - `run`: what the gate of a core admits, and how the core runs its pieces. `transaction` runs that of a transaction.
 //!
 //! What cannot run this way is left to `ingress::cross_core`.
 
 mod outbox;
 mod plan;
 mod run;
+mod transaction;
 
 use base::key_slot;
 use base::probe::{self, Mark};
@@ -22,7 +23,7 @@ use runtime::clock::TscInstant;
 
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
-use crate::client::reply_queue::ReplyEntry;
+use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
 use crate::eviction::may_refuse_writes;
 use crate::ingress::count_call;
@@ -95,7 +96,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         _ => Plan::of_command(core, client, command, args),
     };
     let Some(mut plan) = plan else { return false };
-    let (start, first) = (TscInstant::now(), plan.all.pieces[0].core);
+    let (start, first, is_whole) = (TscInstant::now(), plan.all.pieces[0].core, plan.is_whole());
     let mut queued = queue(core, client, &mut plan);
     // To hold the cores instead would make the next request find them held, too.
     if queued == Err(Refusal::Held) {
@@ -110,7 +111,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         probe::mark(Mark::GateRefusesTransaction);
         return false;
     }
-    core.telemetry.count_way(Way::Queued);
+    core.telemetry.count_way(if is_whole { Way::Forwarded } else { Way::Queued });
     if command.cross_core == CrossCore::Exec
         && let Some(transaction) = client.take_transaction()
     {
@@ -118,7 +119,12 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
             announce(core, client, queued.command, &Args::new(&queued.words()), first);
         }
         client.count_commands(transaction.queue().len() as u64);
-        count_call(core, command, args, start, false);
+        if is_whole {
+            core.telemetry.count_forwarded();
+            client.vote(first);
+        } else {
+            count_call(core, command, args, start, false);
+        }
     }
     announce(core, client, command, args, first);
     let noted = core.telemetry.log_mark();
@@ -138,6 +144,7 @@ fn announce(core: &mut Core, client: &mut Client, command: CommandRef, args: &Ar
 }
 
 fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
+    let is_whole = plan.is_whole();
     let Plan { all, steps, channels } = plan;
     core.env.update_clock();
     let (count, now_ms, proto) = (all.pieces.len(), core.env.now_ms(), client.proto());
@@ -158,7 +165,12 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
         {
             return None;
         }
-        let assembly = Assembly::new(std::mem::take(steps), count, proto);
-        Some(core.clients.reserve_reply(client, ReplyEntry::Pieces(Box::new(assembly))))
+        let entry = match is_whole {
+            true => ReplyEntry::Pending,
+            false => ReplyEntry::Pieces(Box::new(Assembly::new(std::mem::take(steps), count, proto))),
+        };
+        let reply_seq = core.clients.reserve_reply(client, entry);
+        client.set_ahead(Ahead::Ordered);
+        Some(reply_seq)
     })
 }

@@ -12,6 +12,7 @@ use crate::core::Core;
 use crate::ingress::cross_core::{SplitCommand, keys_of};
 use crate::ingress::forward::{header_of, owner_of};
 use crate::ingress::queued::{is_message, is_sharded, may_fill};
+use crate::ingress::request::only_slot;
 use crate::mesh::frame::{self, Header, Kind};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
 
@@ -36,15 +37,21 @@ impl Plan {
         args: &Args<'_>,
     ) -> Option<Plan> {
         let mut plan = Plan::new(Steps::new(false));
-        plan.add(core, client, command, args, 0)?;
+        plan.add(core, header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, 0), args)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
     }
 
-    /// The same for the transaction of a client. One with watched keys has none: no core could decide for the others.
+    /// The same for the transaction of a client. One with watched keys has a plan only if it is whole on their core: no core
+    /// could decide for others.
     pub(super) fn of_transaction(core: &Core, client: &Client) -> Option<Plan> {
-        let transaction =
-            client.transaction().filter(|one| !one.watches_here() && one.watched_siblings().is_empty())?;
+        let transaction = client.transaction().filter(|one| !one.watches_here())?;
+        let (slot, watched) = (only_slot(transaction), transaction.watched_siblings());
+        let owner = slot.and_then(|slot| owner_of(&core.cluster, client.session().core, slot));
+        if watched.iter().any(|core| Some(*core) != owner) {
+            return None;
+        }
+        let kind = if watched.is_empty() { Kind::Queued } else { Kind::Watched };
         let mut plan = Plan::new(Steps::new(true));
         for (step, queued) in (0..).zip(transaction.queue()) {
             let words = queued.words();
@@ -52,9 +59,17 @@ impl Plan {
             if !client.may_run_everything() {
                 client.user().check_in(client.db().into(), &queued.command, args).ok()?;
             }
-            plan.add(core, client, queued.command, args, step)?;
+            let header =
+                header_of(&core.tracking, client, kind, queued.command, slot.unwrap_or(Slot::ZERO), step);
+            plan.add(core, header, args)?;
         }
-        plan.finish(client, if transaction.has_writes() { Admits::Writes } else { Admits::Reads })
+        let in_parts = if transaction.has_writes() { Admits::Writes } else { Admits::Reads };
+        plan.finish(client, if slot.is_some() { Admits::Commands } else { in_parts })
+    }
+
+    /// Whether it is a whole transaction; see `queued::transaction`.
+    pub(super) fn is_whole(&self) -> bool {
+        self.all.pieces[0].needs == Admits::Commands
     }
 
     /// The cores that do more than deliver messages must admit what the request `needs`.
@@ -69,15 +84,8 @@ impl Plan {
     }
 
     /// Adds a message, or a command whose keys are all on one core or do not depend on each other.
-    fn add(
-        &mut self,
-        core: &Core,
-        client: &Client,
-        command: CommandRef,
-        args: &Args<'_>,
-        step: u32,
-    ) -> Option<()> {
-        let header = header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, step);
+    fn add(&mut self, core: &Core, header: Header, args: &Args<'_>) -> Option<()> {
+        let command = header.command();
         if is_message(command) {
             return self.add_message(core, &header, args);
         }
