@@ -93,6 +93,8 @@ marks! {
     TransactionIsPostponed,
     /// DBSIZE or KEYS finds keys on two cores after an interrupted MIGRATE.
     IngressLeavesOutCopies,
+    /// The ingress answers TRYAGAIN instead of ASK, because the target may have copies of other keys.
+    IngressWithholdsAsk,
     /// A migration or a pause takes the lock first, so that no script is halfway.
     ObstacleTakesLock,
     /// A cross-core transaction makes a core take slots ahead of its other messages.

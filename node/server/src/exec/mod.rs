@@ -21,7 +21,7 @@ pub mod admission;
 mod call;
 mod long_reply;
 pub mod multi;
-pub mod place;
+mod place;
 mod request;
 pub mod server_commands;
 #[cfg(test)]

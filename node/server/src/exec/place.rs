@@ -79,7 +79,7 @@ pub fn place_request(
         // It waits here until the replicas know that its key has left.
         Route::Ask(_) if core.migration.holds_command(Some(slot), command, args, flags) => {}
         // EXEC decides. The client would take all keys to the target, which may have only a copy of the others.
-        Route::Ask(_) if client.in_multi() && may_leave_copies(core, slot) => {}
+        Route::Ask(_) if client.in_multi() && core.migration.may_leave_copies(&core.cluster, slot) => {}
         elsewhere => match sibling_of(&core.cluster, client, &elsewhere) {
             Some(_) if stays => {}
             Some(core_index) => {
@@ -95,15 +95,6 @@ pub fn place_request(
         },
     }
     Ok(Place::Here(Some(slot)))
-}
-
-/// Whether the target of `slot` may have or get copies that a later MIGRATE replaces, as after a failover of this node.
-pub fn may_leave_copies(core: &Core, slot: Slot) -> bool {
-    let Core { cluster, migration, .. } = core;
-    cluster.config().synchronous
-        || cluster.has_replicas()
-        || cluster.is_move_interrupted(slot)
-        || migration.holds_writes_in(slot)
 }
 
 /// Whether this core may run a request now, or pass it on.

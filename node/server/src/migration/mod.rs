@@ -26,7 +26,7 @@ mod tests;
 mod wire;
 
 use base::{NodeId, Slot, key_slot};
-use cluster::SlotSet;
+use cluster::{Cluster, SlotSet};
 use commands::table::{CommandRef, Flags};
 use commands::{Args, CommandResult, Error};
 use store::Databases;
@@ -105,6 +105,14 @@ impl Migration {
         let (exported, held) = (|| self.exports.slot_sets(), self.migrate.migrating_keys.slots());
         let count = exported().map(SlotSet::len).sum::<usize>() + held.size_hint().0;
         (exported().flat_map(SlotSet::iter).chain(held), count)
+    }
+
+    /// Whether the target of `slot` may have or get copies that a later MIGRATE replaces, as after a failover of this node.
+    pub fn may_leave_copies(&self, cluster: &Cluster, slot: Slot) -> bool {
+        cluster.config().synchronous
+            || cluster.has_replicas()
+            || cluster.is_move_interrupted(slot)
+            || self.holds_writes_in(slot)
     }
 
     /// How often MIGRATE has begun to send keys.

@@ -18,7 +18,6 @@ use crate::command::{Demand, Obstacle};
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::exec::admission;
-use crate::exec::place::may_leave_copies;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
@@ -112,11 +111,11 @@ fn route_key(
     if matches!(route, Route::Ask(_)) && core.migration.holds_key(key) {
         return Ok(None);
     }
-    let is_split = matches!(route, Route::Ask(_))
-        && core.cluster.config().synchronous
-        && core.data.keys().total_in_slot(slot) > 0;
+    let is_split = matches!(route, Route::Ask(_)) && core.data.keys().total_in_slot(slot) > 0;
+    let (is_synchronous, writes) =
+        (core.cluster.config().synchronous, question.demand.flags & MAY_WRITE != 0);
     // Each core fails over by itself, so a write to one slot on two of them could be applied in part.
-    if is_split && question.demand.may_refuse && question.demand.flags & MAY_WRITE != 0 {
+    if is_split && is_synchronous && writes && question.demand.may_refuse {
         return Err(Obstacle::Route(route::TRY_AGAIN));
     }
     if let Route::Node(node) | Route::Ask(node) = route
@@ -124,17 +123,12 @@ fn route_key(
     {
         return Ok(Some((core_index, matches!(route, Route::Ask(_)))));
     }
+    let minds_copies = is_split && (writes || is_synchronous) || core.cluster.is_move_interrupted(slot);
     match route {
         Route::Here => Ok(None),
         // The client would take all keys of its request to the target, which may have only a copy of the others.
-        _ if is_split || matches!(route, Route::Ask(_)) && core.cluster.is_move_interrupted(slot) => {
-            Err(Obstacle::Route(route::TRY_AGAIN))
-        }
-        Route::Ask(_)
-            if question.demand.flags & MAY_WRITE != 0
-                && may_leave_copies(core, slot)
-                && core.data.keys().total_in_slot(slot) > 0 =>
-        {
+        Route::Ask(_) if minds_copies && core.migration.may_leave_copies(&core.cluster, slot) => {
+            probe::mark(Mark::IngressWithholdsAsk);
             Err(Obstacle::Route(route::TRY_AGAIN))
         }
         _ => Err(Obstacle::Route(route::refusal(route, &core.cluster, slot, route_flags.transport))),
