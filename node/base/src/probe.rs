@@ -83,6 +83,8 @@ marks! {
     ScriptLeavesSlot,
     /// Other requests run before such a script has the lock.
     ScriptIsInterrupted,
+    /// It goes on waiting for a suspended script although a shutdown was requested.
+    InterruptedScriptDelaysShutdown,
     /// A core runs its piece of a transaction that writes without the lock.
     QueuedTransactionWrites,
     /// A call of SCAN goes on at the owner of the next slots.
@@ -311,6 +313,10 @@ marks! {
     HeartbeatVouches,
     /// A restarted master waits for a replica that does not answer.
     RestartAwaitsSilentReplica,
+    /// It waits for one that is still loading a snapshot from before the restart.
+    RestartAwaitsLoadingReplica,
+    /// The data of a replica still count during a full sync, although its master has a new replication ID.
+    ReplicaOutlastsReplicationId,
 
     // Slot migration
     /// An export fails or is cancelled.

@@ -3,7 +3,7 @@
 //! It becomes a cross-core transaction. If other requests must run on its core before that, it cannot make them wait: they
 //! may be scripts in the same situation. It then takes effect in two parts. Its later calls take the lock from the start.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use base::probe::{self, Mark};
@@ -21,6 +21,9 @@ const STRAYS_MAX: usize = 4096;
 
 /// How often a script asks for the lock while a suspended one has it.
 const RETRY: Duration = Duration::from_millis(1);
+
+/// How long it does so between two steps of a shutdown that waits no longer. The other script may need this core to end.
+const TURN: Duration = Duration::from_millis(20);
 
 /// Lets transactions use the slot again that was reserved for a script.
 pub fn end_reservation(core: &mut Core) {
@@ -53,10 +56,14 @@ fn leave_slot(core: &mut Core) -> CommandResult {
         core.resume_cross_core();
     } else if !core.begin_at_once() {
         probe::mark(Mark::ScriptIsInterrupted);
-        warning!(
-            "Script {name} has used a key outside its hash tag, and other requests ran before it could continue."
-        );
-        wait_for_lock(core)?;
+        let running = core.scripting.running_mut();
+        let is_first = running.is_some_and(|running| !mem::replace(&mut running.is_interrupted, true));
+        if is_first {
+            warning!(
+                "Script {name} has used a key outside its hash tag, and other requests ran before it could continue."
+            );
+        }
+        wait_for_lock(core, is_first)?;
     }
     if let Some(slot) = core.scripting.reserved_slot {
         // With synchronous replication, that is the one slot which it was admitted to write.
@@ -70,17 +77,28 @@ fn leave_slot(core: &mut Core) -> CommandResult {
 }
 
 /// Waits as if no script were running. The script takes its engine along, and the core gets another.
-fn wait_for_lock(core: &mut Core) -> CommandResult {
+///
+/// The event loop stands still meanwhile. For a shutdown, the script gives up with BUSY, which suspends it until its next try.
+/// The first try lasts as long as the shutdown allows, because the AOF has only a part of the script.
+fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     core.end_batch();
     let (now_ms, state) = (core.env.now_ms(), &mut core.scripting);
     let successor = state.successor.take().unwrap_or_else(|| state.engine.successor());
     let engine = mem::replace(&mut state.engine, successor);
     let script =
         (state.running.take(), state.frozen_us.take(), state.reserved_slot.take(), state.request_writes);
+    let mut delays_since = None;
     let outcome = loop {
         let (outcome, process) = (core.begin_cross_core(true), core.env.process());
-        if outcome.is_ok() || process.is_stopping() || core.shared.shutdown.is_requested() {
+        if outcome.is_ok() || process.is_stopping() {
             break outcome;
+        }
+        if let Some(patience) = core.shared.shutdown.patience(core.env.config()) {
+            probe::mark(Mark::InterruptedScriptDelaysShutdown);
+            let delay = delays_since.get_or_insert_with(Instant::now).elapsed();
+            if delay >= TURN && (delay >= patience || !is_first) {
+                break outcome;
+            }
         }
         core.attend_to_coordinator(|_| false);
         thread::sleep(RETRY);

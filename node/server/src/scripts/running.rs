@@ -34,6 +34,8 @@ pub struct RunningScript {
     pub(super) is_cross_core: bool,
     /// It is never suspended; see `scripts::confined`.
     pub(super) is_confined: bool,
+    /// Other requests have run in its middle; see `scripts::leave`.
+    pub(super) is_interrupted: bool,
     /// It may not write.
     pub(super) is_read_only: bool,
     /// It may write while memory exceeds `maxmemory`.
@@ -71,6 +73,7 @@ impl RunningScript {
             db: caller.context.db,
             is_cross_core: false,
             is_confined: false,
+            is_interrupted: false,
             is_read_only: is_read_only || has(Flags::NO_WRITES),
             allows_oom: has(Flags::ALLOW_OOM),
             allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),

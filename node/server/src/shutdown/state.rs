@@ -2,9 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use commands::Error;
 use config::Config;
+use config::shutdown::{NOSAVE, NOW};
 use runtime::log::notice;
 
 use crate::process::Process;
@@ -79,6 +81,12 @@ impl Shutdown {
     #[inline]
     pub fn is_requested(&self) -> bool {
         self.is_requested.load(Ordering::Relaxed)
+    }
+
+    /// How long the requested shutdown lets a script wait for another; `None` if there is none.
+    pub fn patience(&self, config: &Config) -> Option<Duration> {
+        let is_urgent = self.requested()?.1.flags(config) & (NOSAVE | NOW) != 0;
+        Some(Duration::from_secs(if is_urgent { 0 } else { config.general.shutdown_timeout.into() }))
     }
 
     /// Requests a shutdown. If one is in progress, it continues unchanged. Returns its number.
@@ -339,7 +347,7 @@ mod tests {
     fn a_second_request_does_not_change_the_first() {
         let shutdown = Shutdown::new(1);
         let attempt = request(&shutdown);
-        shutdown.request(ShutdownRequest::Command(config::shutdown::NOSAVE));
+        shutdown.request(ShutdownRequest::Command(NOSAVE));
         assert_eq!(shutdown.requested(), Some((attempt, ShutdownRequest::Terminate)));
     }
 }
