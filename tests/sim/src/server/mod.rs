@@ -62,7 +62,7 @@ pub const USAGE: &str = "\
 sim server --seeds FIRST LAST [--first-failure]   runs these seeds on all CPUs, and prints their digest last
 sim server --seed N [--trace]                     runs one seed, and shrinks it if it fails
 sim server --seed N --steps 0,3,4 [--trace]       runs only these steps of the seed
-sim server --seed N --save FILE                   also stores the remaining steps as a scenario
+sim server --seed N [--steps ...] --save FILE     also stores the remaining steps as a scenario
 sim server --scenario FILE [--trace]              runs a scenario until it reaches its marks
 sim server --families                             lists the families of seeds, each with its first";
 
@@ -74,6 +74,12 @@ pub fn main(words: &[String]) -> ExitCode {
         return ExitCode::from(2);
     };
     ExitCode::from(u8::from(!passed))
+}
+
+fn replay_of(seed: u64, words: &[&str]) -> Option<Replay> {
+    let ["--steps", steps] = words else { return words.is_empty().then_some(Replay { seed, steps: None }) };
+    let steps = steps.split(',').filter(|step| *step != "none").map(|step| step.parse().ok());
+    Some(Replay { seed, steps: Some(steps.collect::<Option<_>>()?) })
 }
 
 /// Whether all seeds have passed; `None` if the arguments are invalid.
@@ -89,15 +95,11 @@ fn run(words: &[&str]) -> Option<bool> {
             true
         }
         ["--scenario", path] => succeeds(path, scenario::run(path, trace)),
-        ["--seed", seed, "--save", path] => {
-            let (replay, outcome) = report::show(Replay { seed: number(seed)?, steps: None }, trace);
+        ["--seed", seed, ref steps @ .., "--save", path] => {
+            let (replay, outcome) = report::show(replay_of(number(seed)?, steps)?, trace);
             succeeds(path, scenario::save(path, &replay, &outcome)) && outcome.failure.is_none()
         }
-        ["--seed", seed] => show(Replay { seed: number(seed)?, steps: None }),
-        ["--seed", seed, "--steps", steps] => {
-            let steps = steps.split(',').filter(|step| *step != "none").map(|step| step.parse().ok());
-            show(Replay { seed: number(seed)?, steps: Some(steps.collect::<Option<_>>()?) })
-        }
+        ["--seed", seed, ref steps @ ..] => show(replay_of(number(seed)?, steps)?),
         ["--seeds", first, last] if !trace => runner::run(seeds(first, last)?, false),
         ["--seeds", first, last, "--first-failure"] if !trace => runner::run(seeds(first, last)?, true),
         [runner::WORKER, first, last, index, workers] => {
