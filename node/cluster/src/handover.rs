@@ -18,8 +18,10 @@ use crate::command_error::CommandError;
 use crate::effects::{Effect, Save};
 use crate::key_moves::suspend_undone_imports;
 use crate::node::NodeIndex;
+use crate::slot_set::{SlotBits, SlotSet, slots_of, without};
 use crate::slots::Owner;
 use crate::state::Cluster;
+use crate::wire::Header;
 
 impl Cluster {
     /// Checks whether this node can hand over `slots` to its sibling `to` now.
@@ -55,6 +57,7 @@ impl Cluster {
         let taker = self.nodes.find(to).expect("checked above");
         for &slot in slots {
             self.slots.rebind(&mut self.nodes, slot, taker);
+            self.slots.handed_over.insert(slot, self.nodes[self.me].config_epoch);
         }
         self.log_notice(format!(
             "Moved {} to node {} of this process",
@@ -64,6 +67,19 @@ impl Cluster {
         self.todo.update_state = true;
         self.finish(now);
         Ok(())
+    }
+
+    /// The claims of a packet, except on slots that have passed through this node since it was written. A sibling's packet
+    /// can wait for an fsync that long. Its sender redirects to this node, so requests would go in a circle.
+    pub(crate) fn without_late_claims(&self, sender: NodeIndex, header: &Header) -> SlotBits {
+        if !self.nodes[sender].sibling || self.slots.handed_over.is_empty() {
+            return *header.slots;
+        }
+        let is_late = |slot: &Slot| {
+            self.slots.handed_over.get(slot).is_some_and(|epoch| header.current_epoch <= *epoch)
+        };
+        let new = without(header.slots, &self.nodes[sender].slots.bits());
+        without(header.slots, &SlotSet::from_iter(slots_of(&new).filter(is_late)).bits())
     }
 
     /// Raises the current epoch to at least `epoch`, which another node has. That node's packet with the epoch may

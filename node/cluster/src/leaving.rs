@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use base::NodeId;
 
+use crate::manual_failover::Cause;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::publish::ProcessId;
 use crate::siblings::SiblingMessage;
@@ -151,7 +152,7 @@ impl Cluster {
     pub(crate) fn asked_to_take_over(&mut self, master: NodeIndex, now: u64) {
         if self.can_take_over() {
             self.log_notice("Manual failover requested by my primary, which is shutting down.".into());
-            self.start_graceful_failover(master, now);
+            self.start_graceful_failover(master, Cause::Master, now);
         } else {
             self.decline(master, now);
         }

@@ -16,7 +16,7 @@ use crate::command_error::CommandError;
 use crate::effects::Effect;
 use crate::node::{Node, NodeIndex};
 use crate::state::{Cluster, Replication};
-use crate::wire::{Body, Header, HeartbeatKind};
+use crate::wire::{Body, Header, HeartbeatKind, own_flag};
 
 /// The longest pause, as a multiple of the manual failover timeout.
 const PAUSE_FACTOR: u64 = 2;
@@ -54,6 +54,8 @@ pub(crate) struct ManualFailover {
     pub(crate) replica: Option<NodeIndex>,
     /// On the master: whether clients are paused.
     pub(crate) paused: bool,
+    /// On the master: whether the only request was one for the balance.
+    is_optional: bool,
     /// On the master: how often and when it has last pinged the voters since the timeout.
     inquiries: (u8, u64),
     /// On the replica: the master's offset at which its clients were paused.
@@ -116,7 +118,8 @@ impl Cluster {
                 self.log_notice(format!(
                     "Manual failover user request accepted (user request from '{client}')."
                 ));
-                self.start_graceful_failover(master, now);
+                self.start_graceful_failover(master, Cause::Operator, now);
+                // Also if an election for another cause goes on.
                 self.manual.cause = Cause::Operator;
             }
         }
@@ -134,21 +137,18 @@ impl Cluster {
     }
 
     /// Asks the master to pause its clients, unless an earlier order has reached its election already.
-    pub(crate) fn start_graceful_failover(&mut self, master: NodeIndex, now: u64) {
+    ///
+    /// A failover for the balance gives up early: after a late win, the master could resume its writes before it has heard of it.
+    pub(crate) fn start_graceful_failover(&mut self, master: NodeIndex, cause: Cause, now: u64) {
         if !self.manual.can_start(now) {
             self.election.forget();
-            self.manual =
-                ManualFailover { end: now + self.config.manual_failover_timeout, ..Default::default() };
-            self.send_to(master, self.packet(0, Body::MfStart));
+            let (timeout, flag) = match cause {
+                Cause::Balance => (self.config.manual_failover_timeout / 2, own_flag::OPTIONAL),
+                Cause::Master | Cause::Operator => (self.config.manual_failover_timeout, 0),
+            };
+            self.manual = ManualFailover { end: now + timeout, cause, ..Default::default() };
+            self.send_to(master, self.packet_with(0, Body::MfStart, |header| header.own_flags |= flag));
         }
-    }
-
-    /// Starts a failover for the balance. It gives up early: after a late win, the master could resume its writes before
-    /// it has heard of it.
-    pub(crate) fn start_optional_failover(&mut self, master: NodeIndex, now: u64) {
-        self.start_graceful_failover(master, now);
-        (self.manual.end, self.manual.cause) =
-            (now + self.config.manual_failover_timeout / 2, Cause::Balance);
     }
 
     /// Handles MFSTART: a replica of this master requests a manual failover, or the master of this replica does.
@@ -162,6 +162,7 @@ impl Cluster {
         if self.nodes[sender].master != Some(self.me) || self.myself().is_replica() {
             return;
         }
+        self.manual.is_optional = header.own_flags & own_flag::OPTIONAL != 0 && !self.manual.in_progress();
         // A pause in force goes on: a replica may have its offset already, and would lose any later write.
         self.manual.end = now + self.config.manual_failover_timeout;
         (self.manual.replica, self.manual.inquiries) = (Some(sender), (0, 0));
@@ -238,10 +239,20 @@ impl Cluster {
 
     /// Cancels a manual failover that timed out.
     pub(crate) fn expire_manual_failover(&mut self, now: u64) {
-        if self.manual.end != 0 && self.manual.end < now && self.outbid_silent_replica(now) {
+        if self.manual.end == 0 || now <= self.manual.end && !self.is_abandoned(now) {
+            self.manual.inquiries = (0, 0);
+        } else if self.outbid_silent_replica(now) {
             self.log_warning("Manual failover timed out.".into());
             self.reset_manual_failover();
         }
+    }
+
+    /// Whether the replica has failed during a failover for the balance, and can no longer win it.
+    fn is_abandoned(&self, now: u64) -> bool {
+        let is_gone = |node: &Node| node.is_failed() && now > node.data_received + self.config.node_timeout;
+        self.manual.is_optional
+            && now + self.config.manual_failover_timeout / 2 > self.manual.end
+            && self.manual.replica.is_some_and(|replica| is_gone(&self.nodes[replica]))
     }
 
     /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.

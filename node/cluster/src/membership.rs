@@ -100,6 +100,7 @@ impl Cluster {
         }
         self.slots.not_claimed = Default::default();
         self.slots.given_up = Default::default();
+        self.slots.handed_over.clear();
         self.bans.clear();
         if hard {
             self.seeds.removed.clear();

@@ -184,6 +184,8 @@ pub struct Node {
     pub(crate) has_sent_packet: bool,
     /// Whether its last packet had [`crate::wire::own_flag::UNREADY`].
     pub(crate) is_unready: bool,
+    /// Whether it had [`crate::wire::message_flag::HIDES_OFFSET`].
+    pub(crate) hides_offset: bool,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
     /// The [`crate::wire::revision`] in its last packet.
@@ -247,6 +249,7 @@ impl Node {
             process: None,
             has_sent_packet: false,
             is_unready: false,
+            hides_offset: false,
             lacks_sets: false,
             revision: 0,
             is_introduced: false,

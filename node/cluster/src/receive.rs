@@ -174,6 +174,7 @@ impl Cluster {
             node.data_received = now;
             (node.offset, node.offset_received, node.plan) = (header.offset as i64, now, header.plan);
             node.is_unready = header.own_flags & own_flag::UNREADY != 0;
+            node.hides_offset = header.message_flags & message_flag::HIDES_OFFSET != 0;
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
@@ -235,7 +236,7 @@ impl Cluster {
         self.update_role(sender, header);
         let is_news = was_replica || self.has_new_claims(sender, header.slots);
         if header.master.is_none() && (is_news || self.is_overtaken(sender, header.config_epoch)) {
-            self.apply_claims(sender, header.config_epoch, header.slots);
+            self.apply_claims(sender, header.config_epoch, &self.without_late_claims(sender, header));
             if via != Source::Relay {
                 self.correct_stale_claims(sender, header);
             }

@@ -125,11 +125,14 @@ impl Cluster {
         true
     }
 
-    /// Whether a node of this shard does not answer, and may have newer data.
+    /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
     fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
         let may_be_ahead = |node: &Node| match node.offset_received {
             0 => restart.offset < i64::MAX,
-            _ => node.is_ringmaster && node.master == Some(self.me) && node.offset > restart.offset,
+            _ if !node.is_ringmaster || node.master != Some(self.me) => false,
+            // After a power cut, it takes seconds to notice that the rest of its snapshot will not come.
+            _ if node.hides_offset => restart.offset < i64::MAX,
+            _ => node.offset > restart.offset,
         };
         let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
         let silent = mates.map(|node| &self.nodes[node]).find(|node| {
@@ -137,7 +140,11 @@ impl Cluster {
             !is_out && may_be_ahead(node) && self.may_return_to_take_over(node)
         });
         let Some(silent) = silent else { return false };
-        probe::mark(Mark::RestartAwaitsSilentReplica);
+        probe::mark(if silent.hides_offset {
+            Mark::RestartAwaitsLoadingReplica
+        } else {
+            Mark::RestartAwaitsSilentReplica
+        });
         restart.since = now;
         if now >= restart.next_warning {
             restart.next_warning = now + WARN_MS;

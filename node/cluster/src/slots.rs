@@ -61,6 +61,8 @@ pub(crate) struct Slots {
     /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
     /// time.
     pub(crate) recent_imports: BTreeMap<Slot, (NodeIndex, u64)>,
+    /// Slots that this node has handed over to a sibling, with its config epoch at that time.
+    pub(crate) handed_over: BTreeMap<Slot, u64>,
     /// Slots that this node's master was about to claim.
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
@@ -88,6 +90,7 @@ impl Slots {
             offers: BTreeMap::new(),
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
+            handed_over: BTreeMap::new(),
             grants: Vec::new(),
             once_granted: SlotSet::default(),
             released: Vec::new(),

@@ -53,6 +53,8 @@ pub struct Replication {
     /// For a replica without that stream: whether the master has gone on without it. False if the stream may have ended
     /// with the master.
     pub left_behind: bool,
+    /// For a replica: its offset is 0 only to keep clients away while it loads a snapshot. It still has its old data.
+    pub hides_offset: bool,
 }
 
 /// Work deferred to the end of the current event.

@@ -178,7 +178,7 @@ impl Cluster {
             "Starting a failover to rebalance roles: the machine of my primary runs too many primaries."
                 .into(),
         );
-        self.start_optional_failover(master, now);
+        self.start_graceful_failover(master, Cause::Balance, now);
     }
 
     fn advise_takeover(&mut self) {

@@ -88,6 +88,8 @@ pub mod message_flag {
     pub const FORCE_ACK: u8 = 2;
     /// The sender supports ping extensions; they may follow the gossip.
     pub const EXTENSIONS: u8 = 4;
+    /// Only from Ringmaster, whose own byte is full: see [`crate::Replication::hides_offset`].
+    pub const HIDES_OFFSET: u8 = 128;
 }
 
 /// Flags in a byte that Redis and Valkey leave unused.
@@ -120,6 +122,8 @@ pub mod own_flag {
     /// Vote request: the operator has ordered FORCE, so the in-sync set does not matter. It shares a bit that only a PONG
     /// uses otherwise.
     pub const FORCED: u8 = MASTER_LATE;
+    /// MFSTART: the sender gives up after half the timeout. It shares that bit too.
+    pub const OPTIONAL: u8 = MASTER_LATE;
 }
 
 /// What a node understands beyond its flags. Each revision includes the earlier ones. Redis and Valkey send 0.

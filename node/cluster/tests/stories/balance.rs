@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use cluster::{BalanceMode, Cluster, Config, Effect, ProcessId, Random, Save};
 
+use crate::failover::until;
 use crate::kit::{Net, config};
 
 const CORES: usize = 4;
@@ -79,6 +80,32 @@ fn each_process_gets_its_masters_back_once_it_is_stable() {
             assert_eq!(shares(&net), before);
         }
     }
+}
+
+#[test]
+fn a_master_resumes_early_if_its_replica_stops_while_taking_over() {
+    let mut net = formed(1);
+    restart(&mut net, 0..1, 2000);
+    run(&mut net, 2000);
+    let before = masters(&net);
+    let is_paused = |net: &Net| before.iter().any(|i| net.nodes[*i].is_failing_over());
+    for _ in 0..2 * DELAY_MS / 200 {
+        cores(0).for_each(|i| net.nodes[i].balance_roles(BalanceMode::Restore(DELAY_MS), true, net.now));
+        if cores(0).any(|i| net.nodes[i].is_failing_over()) {
+            break;
+        }
+        net.advance(200);
+    }
+    net.offsets.extend(before.iter().map(|master| (*master, 100)));
+    net.settle();
+    net.silent.extend(cores(0));
+    net.advance(2400);
+    assert!(is_paused(&net), "the replica can still win");
+    until(&mut net, "the pause ends", 2000, |net| !is_paused(net));
+    net.offsets.extend(cores(0).map(|replica| (replica, 100)));
+    net.silent.clear();
+    net.advance(3000);
+    assert_eq!(masters(&net), before);
 }
 
 #[test]

@@ -196,6 +196,21 @@ fn a_master_that_restarts_empty_gives_way_to_a_replica_that_answers_late() {
 }
 
 #[test]
+fn a_restarted_master_waits_for_the_offset_of_a_replica_that_is_loading() {
+    for (offset, master) in [(1, 3), (0, 0)] {
+        let mut net = restart_beside_a_silent_replica();
+        net.offsets.insert(3, offset);
+        net.loading.insert(3);
+        net.silent.clear();
+        net.advance(3000);
+        assert!(net.nodes[0].may_be_stale());
+        net.loading.clear();
+        until(&mut net, "the decision", 10_000, |net| !net.nodes[0].may_be_stale());
+        assert!(net.nodes[master].myself().is_master());
+    }
+}
+
+#[test]
 fn a_restarted_master_goes_on_without_a_replica_that_has_ended_is_forgotten_or_stays_away() {
     let ends: [fn(&mut Net); 3] = [
         |net| {

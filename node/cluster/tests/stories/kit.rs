@@ -44,6 +44,8 @@ pub struct Net {
     pub offsets: BTreeMap<usize, i64>,
     /// Replicas that wait for a full synchronization.
     pub left_behind: BTreeSet<usize>,
+    /// Replicas that are loading a snapshot.
+    pub loading: BTreeSet<usize>,
     /// Replicas that have never reached their master.
     pub unlinked: BTreeSet<usize>,
     /// The last bytes sent by each node.
@@ -85,6 +87,7 @@ impl Net {
             mute: BTreeSet::new(),
             offsets: BTreeMap::new(),
             left_behind: BTreeSet::new(),
+            loading: BTreeSet::new(),
             unlinked: BTreeSet::new(),
             last_sent: BTreeMap::new(),
             sibling_messages: 0,
@@ -152,9 +155,11 @@ impl Net {
         let (offset, left_behind) =
             (self.offsets.get(&i).copied().unwrap_or(1), self.left_behind.contains(&i));
         if self.unlinked.contains(&i) {
-            return Replication { offset, master_last_seen: 0, link_up: false, left_behind };
+            return Replication { offset, left_behind, ..Replication::default() };
         }
-        Replication { offset, master_last_seen: self.now, link_up: !left_behind, left_behind }
+        let hides_offset = self.loading.contains(&i);
+        let offset = if hides_offset { 0 } else { offset };
+        Replication { offset, master_last_seen: self.now, link_up: !left_behind, left_behind, hides_offset }
     }
 
     /// Advances the time in ticks.

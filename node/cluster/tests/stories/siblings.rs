@@ -234,6 +234,28 @@ fn a_slot_changes_hands_between_siblings_and_a_peer_believes_it() {
     assert!((0..3).all(|i| net.nodes[i].find_node(giver).unwrap().slots.contains(slot[0])));
 }
 
+#[test]
+fn a_late_claim_does_not_send_the_requests_for_a_slot_in_a_circle() {
+    let mut net = process(3, 0);
+    net.with(1, |node, now| drop(node.bump_config_epoch(now)));
+    net.advance(500);
+    let (ids, slot, now) = ([0, 1, 2].map(|i| net.id(i)), [Slot::new(5).unwrap()], net.now);
+    net.nodes[0].bump_config_epoch(now);
+    let held = Vec::from_iter(std::iter::from_fn(|| net.nodes[0].poll_effect()));
+    net.nodes[0].give_slots(&slot, ids[1], now).unwrap();
+    let epoch = net.nodes[0].current_epoch();
+    let second = &mut net.nodes[1];
+    second.raise_current_epoch(epoch);
+    second.take_slots(&slot, ids[0], now);
+    second.give_slots(&slot, ids[2], now).unwrap();
+    for effect in held {
+        if let Effect::Sibling { message, .. } = effect {
+            second.handle_sibling(ids[0], message, now);
+        }
+    }
+    assert!(second.find_node(ids[2]).unwrap().slots.contains(slot[0]));
+}
+
 /// The old owner has just taken the slots itself, and its packet about that is held until its file is on disk.
 #[test]
 fn slots_are_not_lost_to_a_claim_of_their_giver_that_comes_behind_them() {

@@ -88,7 +88,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
             }
         }
         SyncReply::Full { place, payload } => {
-            core.borrow_mut().replication.drop_foreign_history(place.map(|(id, _)| id));
+            core.borrow_mut().replication.drop_foreign_history(place);
             // No key is evicted for the second keyspace. Instead, the cores of a process with `maxmemory` take turns.
             let shared = core.borrow().shared.clone();
             let has_keys = core.borrow().data.keys().any(|keys| !keys.is_empty());

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use base::probe::{self, Mark};
 use replication::Id;
 use runtime::log::warning;
 
@@ -215,11 +216,20 @@ impl Replication {
         self.upstream.as_mut().filter(|upstream| upstream.source.id == id)
     }
 
-    /// Handles the start of a full synchronization from the stream `id`. If this node's data belong to another stream,
-    /// they can no longer be resumed, even if the snapshot never arrives completely.
-    pub(super) fn drop_foreign_history(&mut self, id: Option<Id>) {
-        self.upstream
-            .iter_mut()
-            .for_each(|upstream| upstream.can_resume &= id == Some(self.stream.history.id));
+    /// Handles the start of a full synchronization from this `place` in a stream. If this node's data belong to another
+    /// history, they no longer count, even if the snapshot never arrives completely.
+    ///
+    /// A new ID alone does not show that: a master also takes one when it frees its backlog. If this node has followed it and
+    /// is not ahead, it may have the only copy of the writes since the master's last save.
+    pub(super) fn drop_foreign_history(&mut self, place: Option<(Id, u64)>) {
+        let (own_id, own_offset) = (self.stream.history.id, self.offset());
+        let Some(upstream) = &mut self.upstream else { return };
+        match place {
+            Some((id, _)) if id == own_id => {}
+            Some((_, offset)) if offset >= own_offset && upstream.source.master.has_been_up() => {
+                probe::mark(Mark::ReplicaOutlastsReplicationId)
+            }
+            _ => upstream.can_resume = false,
+        }
     }
 }

@@ -134,6 +134,7 @@ impl SimNode {
             master_last_seen: self.master_last_seen,
             link_up: self.following.is_some() && self.in_step,
             left_behind: false,
+            hides_offset: false,
         };
         if let Some(brain) = &mut self.cluster {
             brain.set_replication(replication);

@@ -36,6 +36,7 @@ const ENCOUNTERS: &[Encounter] = &[
     (&[MoveSlots], &[FullDisk, FailingDisk], &[Masters], |setup| setup.appendonly && setup.cores == 1),
     (&[Resync], &[SlowScript], &[Pair], suspends_scripts_on_slow_links),
     (&[Resync], &[PowerCut], &[Pair], |setup| setup.appendonly),
+    (&[Resync], &[Kill, PowerCut], &[Replicated], has_only_snapshots),
     (&[Failover], &[SlowScript], &[Pair], |setup| !setup.scripts_block()),
     (&[Failover], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
     (&[Failover], &[Client, Delay], &[Replicated], |setup| setup.replicas() > 1),
