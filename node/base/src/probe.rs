@@ -97,6 +97,8 @@ marks! {
     IngressLeavesOutCopies,
     /// The ingress answers TRYAGAIN instead of ASK, because the target may have copies of other keys.
     IngressWithholdsAsk,
+    /// MIGRATE sends keys to a shard whose old master is not known as a replica yet.
+    MigrateMeetsTwoMasters,
     /// A migration or a pause takes the lock first, so that no script is halfway.
     ObstacleTakesLock,
     /// A cross-core transaction makes a core take slots ahead of its other messages.

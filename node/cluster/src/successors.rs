@@ -1,5 +1,7 @@
 //! What a master knows of the replicas that could replace it. A move of slots must not outrun them.
 
+use base::probe::{self, Mark};
+
 use crate::health::{DownReason, State};
 use crate::node::{Flags, Node};
 use crate::state::Cluster;
@@ -32,11 +34,13 @@ impl Cluster {
         let is_gone = node.probe.has_refused_since(node.data_received);
         !is_gone && !is_too_old && !node.flags.has(Flags::NOFAILOVER)
     }
-}
 
-impl Node {
-    /// Whether this master can be asked to wait for replicas.
-    pub fn is_ringmaster_with_replicas(&self) -> bool {
-        self.is_ringmaster && !self.replicas.is_empty()
+    /// Whether `node` can be asked to wait for replicas, and may have some. Right after a failover, both the old and the new
+    /// master seem to have none.
+    pub fn is_ringmaster_with_replicas(&self, node: &Node) -> bool {
+        let is_mate = |other: &&Node| other.shard_id == node.shard_id && other.id != node.id;
+        let has_mate =
+            || self.nodes().find(is_mate).inspect(|_| probe::mark(Mark::MigrateMeetsTwoMasters)).is_some();
+        node.is_ringmaster && (!node.replicas.is_empty() || has_mate())
     }
 }

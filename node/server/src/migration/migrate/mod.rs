@@ -28,7 +28,7 @@ use std::time::Instant;
 
 use base::NodeId;
 use bytes::Bytes;
-use cluster::{Cluster, Node};
+use cluster::Cluster;
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
@@ -111,15 +111,12 @@ pub fn begin_migrate(
 
 /// Whether the keys go to a Ringmaster node that has replicas.
 fn has_target_with_replicas(cluster: &Cluster, args: &MigrateArgs) -> bool {
-    let named = || {
-        cluster.nodes().find(|node| {
-            node.address.ip == args.host
-                && [node.address.ports.tcp, node.address.ports.tls].contains(&args.port)
-        })
-    };
-    // The client may know the node by another address.
-    let target = cluster.migrating_to(args.slot).and_then(|node| cluster.node(node)).or_else(named);
-    target.is_some_and(Node::is_ringmaster_with_replicas)
+    let named = cluster.nodes().filter(|node| {
+        node.address.ip == args.host && [node.address.ports.tcp, node.address.ports.tls].contains(&args.port)
+    });
+    // The client may know the node by another address, or name one that has been replaced.
+    let target = cluster.migrating_to(args.slot).and_then(|node| cluster.node(node));
+    target.into_iter().chain(named).any(|node| cluster.is_ringmaster_with_replicas(node))
 }
 
 /// Holds the keys until the replicas have deleted them too. A successor that still had one would serve its old value.
