@@ -12,7 +12,7 @@ use store::slab::{Evacuation, Mover};
 
 use crate::core::Core;
 use crate::defrag::trigger::Waste;
-use crate::defrag::{Defrag, must_wait};
+use crate::defrag::{Defrag, must_wait, without_recent_blocks};
 use crate::eviction::shared::SharedMemory;
 use crate::process::env::Env;
 use crate::scheduler::INTERVAL;
@@ -23,14 +23,18 @@ const LATE: Duration = Duration::from_micros(500);
 /// The maximum length of such a slice.
 const CATCH_UP_MAX: Duration = Duration::from_millis(2);
 
+/// The cores together measure the waste at most once in this time, because each has to read the counts of all.
+const LOOK_MS: u64 = 20;
+
 /// Begins a round if the process wastes memory. Called by the cron.
 pub fn start_if_due(core: &mut Core) {
     let Core { env, data, defrag, .. } = core;
     // Pages of slots that have moved to a sibling are emptied by that one.
     store::slab::collect();
-    if defrag.has_round {
+    if defrag.has_round || env.bus_now() < defrag.next_look_ms {
         return;
     }
+    defrag.next_look_ms = env.bus_now() + LOOK_MS * env.process().core_count() as u64;
     let Some(waste) = Waste::measure(env, &core.shared.memory) else { return };
     let version = (data.changes() + data.garbage().freed(), env.config_version());
     if defrag.trigger.fires(waste, &env.config().defrag, version, env.bus_now()) {
@@ -73,7 +77,8 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
         let mut walk = DefragWalk::default();
         let step = |Core { telemetry, data, .. }: &mut Core| {
             let keys = data.keys_mut().of_mut(db);
-            let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, &mut mover));
+            let has_more =
+                keys.is_some_and(|keys| without_recent_blocks(|| keys.defragment(&mut walk, &mut mover)));
             if mover.hits > 0 {
                 probe::mark(Mark::DefragMovesBlock);
             }
