@@ -57,14 +57,16 @@ pub fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
     let share = EXPIRE_SHARE_PERCENT + 2 * env.config().keyspace.active_expire_effort.saturating_sub(1);
     let (start, mut left) = (Instant::now(), data.keys().sum(Keyspace::len));
     // A search that finds nothing costs the process the same with any number of cores.
-    let in_vain = SLICE / env.process().core_count() as u32;
+    let cores = env.process().core_count();
+    let in_vain = SLICE / cores as u32;
     let is_worthwhile = |checked: usize, expired: usize| expired * EXPIRE_WORTH > checked;
     let (mut checked, mut expired, mut stays) = (0, 0, false);
     while left > 0
         && start.elapsed() < if expired == 0 && checked > 0 { in_vain } else { SLICE }
         && let Some(db) = core.data.next_to_sweep()
     {
-        let step = in_database(core, db, expire_selected);
+        let lines = if expired == 0 { EXPIRE_LINES / cores.div_ceil(8).min(4) } else { EXPIRE_LINES };
+        let step = in_database(core, db, |core| expire_selected(core, lines));
         (checked, expired) = (checked + step.checked, expired + step.expired);
         stays = is_worthwhile(step.checked, step.expired);
         core.data.note_swept(db, stays);
@@ -76,12 +78,12 @@ pub fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
 }
 
 /// Runs one step of active expiry in the selected database.
-fn expire_selected(core: &mut Core) -> ExpireSlice {
+fn expire_selected(core: &mut Core, lines: usize) -> ExpireSlice {
     let now_ms = clock::unix_ms();
     let is_lazy = core.env.config().keyspace.lazyfree_lazy_expire;
     let mut found = Vec::new();
     let mut step =
-        core.data.keys_mut().expire_slice(now_ms, EXPIRE_LINES, &mut |slot, what| found.push((slot, what)));
+        core.data.keys_mut().expire_slice(now_ms, lines, &mut |slot, what| found.push((slot, what)));
     for (slot, overdue) in found {
         match overdue {
             Expired::Key(entry) => {
