@@ -164,12 +164,10 @@ fn read_digest(sha: &[u8]) -> Option<Digest> {
     if sha.len() != 2 * size_of::<Digest>() {
         return None;
     }
-    let mut digest = [0; 20];
-    for (byte, pair) in digest.iter_mut().zip(sha.chunks_exact(2)) {
-        let digit = |at: usize| (pair[at] as char).to_digit(16);
-        *byte = (digit(0)? << 4 | digit(1)?) as u8;
-    }
-    Some(digest)
+    // Without a branch for each digit, which no CPU could predict.
+    let digit = |digit: u8| (digit & 15) + 9 * (digit >> 6);
+    let is_valid = sha.iter().fold(true, |all, digit| all & digit.is_ascii_hexdigit());
+    is_valid.then(|| std::array::from_fn(|at| digit(sha[2 * at]) << 4 | digit(sha[2 * at + 1])))
 }
 
 #[cfg(test)]
