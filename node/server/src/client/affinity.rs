@@ -31,7 +31,7 @@ use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
 
 /// The lead in votes at which a connection moves for the first time. It doubles with each move.
-const FIRST_LEAD: u16 = 32;
+const FIRST_LEAD: u16 = 8;
 
 /// A core takes connections up to this share of its time, and sends them back above the next.
 const ROOMY_SHARE: f64 = 0.6;
@@ -167,7 +167,7 @@ impl Clients {
     #[inline]
     pub fn consider_move(&mut self, env: &Env, client: &mut Client) {
         let Affinity { favorite, lead, moves, .. } = client.affinity;
-        let has_won = lead >= self.moves.first_lead << moves.min(9) && favorite != env.index();
+        let has_won = lead >= self.moves.first_lead << moves.min(11) && favorite != env.index();
         if has_won || self.moves.surplus > 0 && moves > 0 {
             let first_core = ((client.id - 1) % env.process().core_count() as u64) as u16;
             self.begin_move(env, client, if has_won { favorite } else { first_core });
