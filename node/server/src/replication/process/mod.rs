@@ -11,7 +11,7 @@ mod points;
 pub mod snapshot;
 
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 
 use base::SLOT_COUNT;
@@ -30,6 +30,9 @@ use crate::replication::replicas::Replica;
 use crate::replication::stream::GET_ACK;
 use crate::replication::synchronous::process::Confirmation;
 use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
+
+/// The steps in which the cores learn the size of the backlog, so that not every write changes it.
+const MEMORY_STEP: u64 = 4096;
 
 /// A host and a port.
 pub type Address = (String, u16);
@@ -112,7 +115,8 @@ impl Failover {
     }
 }
 
-/// What is changed under the lock.
+/// What is changed under the lock. It shares no cache line with what the cores read without it.
+#[repr(align(128))]
 pub struct Shared {
     pub(super) stream: Stream,
     points: points::Points,
@@ -136,7 +140,7 @@ pub struct ProcessReplication {
     is_used: AtomicBool,
     has_backlog: AtomicBool,
     is_link_up: AtomicBool,
-    good_replicas: AtomicU32,
+    good_replicas: AtomicU64,
     backlog_memory: AtomicU64,
     series: AtomicU64,
     /// `u64::MAX` for none.
@@ -159,7 +163,7 @@ impl ProcessReplication {
             is_used: AtomicBool::new(source.is_some()),
             has_backlog: AtomicBool::new(false),
             is_link_up: AtomicBool::new(false),
-            good_replicas: AtomicU32::new(0),
+            good_replicas: AtomicU64::new(0),
             backlog_memory: AtomicU64::new(0),
             series: AtomicU64::new(0),
             clear_until: AtomicU64::new(u64::MAX),
@@ -181,20 +185,26 @@ impl ProcessReplication {
     pub fn with<R>(&self, work: impl FnOnce(&mut Shared) -> R) -> R {
         let shared = &mut *self.shared.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(shared);
-        self.series.store(shared.point().map_or(0, |point| point.series), Relaxed);
         self.publish(shared);
         result
     }
 
     /// Copies what the cores read without the lock.
-    fn publish(&self, shared @ Shared { stream, source, .. }: &Shared) {
-        self.clear_until.store(shared.clear_until().unwrap_or(u64::MAX), Relaxed);
+    fn publish(&self, shared: &mut Shared) {
+        // Even a store of the same value would take the cache line from all cores.
+        let set =
+            |copy: &AtomicU64, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Relaxed));
+        let flag =
+            |copy: &AtomicBool, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Relaxed));
+        set(&self.series, shared.point().map_or(0, |point| point.series));
+        set(&self.clear_until, shared.clear_until().unwrap_or(u64::MAX));
+        let Shared { stream, source, .. } = &*shared;
         let has_replicas = stream.replicas.connections().next().is_some();
-        self.is_used.store(stream.backlog.is_some() || source.is_some() || has_replicas, Relaxed);
-        self.has_backlog.store(stream.backlog.is_some(), Relaxed);
-        self.is_link_up.store(source.as_ref().is_some_and(|source| source.master.link.is_up()), Relaxed);
-        self.good_replicas.store(shared.in_sync_replicas().unwrap_or(stream.replicas.good()), Relaxed);
-        self.backlog_memory.store(stream.memory(), Relaxed);
+        flag(&self.is_used, stream.backlog.is_some() || source.is_some() || has_replicas);
+        flag(&self.has_backlog, stream.backlog.is_some());
+        flag(&self.is_link_up, source.as_ref().is_some_and(|source| source.master.link.is_up()));
+        set(&self.good_replicas, shared.in_sync_replicas().unwrap_or(stream.replicas.good()).into());
+        set(&self.backlog_memory, stream.memory().next_multiple_of(MEMORY_STEP));
     }
 
     /// Whether the process has a master or replicas, or has had replicas within `repl-backlog-ttl`.
@@ -218,7 +228,7 @@ impl ProcessReplication {
     }
 
     pub(super) fn good_replicas(&self) -> u32 {
-        self.good_replicas.load(Relaxed)
+        self.good_replicas.load(Relaxed) as u32
     }
 
     /// One core's part of the bytes that the backlog has beyond `size`.
