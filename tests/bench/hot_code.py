@@ -5,7 +5,8 @@ Run it before a release, and build again. An outdated list only costs speed.
 """
 import argparse, collections, os, re, signal, subprocess, tempfile
 
-from servers import HERE, RELEASE, Generator, standalone
+from servers import HERE, RELEASE, Generator, production, standalone
+from speedup import WORKLOADS
 
 SCRIPT = os.path.join(HERE, "../../node/server/hot_code.ld")
 LONE_REQUESTS = "--cluster no -c 1 --rate 300 -D 10 -r 100 --command 'GET __key__' --command 'SET __key__ __data__' --command PING"
@@ -18,17 +19,17 @@ def pattern(symbol: str) -> str:
     return re.sub(r"17h[0-9a-f]{16}E.*|Cs[0-9A-Za-z]{8,}_", "*", symbol)
 
 
-def profile(server) -> list[str]:
-    """The functions that have 97% of the samples, the hottest first."""
+def profile(server, loads: list[tuple[int, str]], share: float) -> list[str]:
+    """The functions that have this share of the samples under the loads at these ports, the hottest first."""
     with tempfile.TemporaryDirectory() as folder:
         perf = subprocess.Popen(f"perf record -q -e cpu-clock:u -c 50000 -p {server.pid} -o data".split(), cwd=folder)
-        for port in (server.port, server.client_port):
-            Generator(port, LONE_REQUESTS).result()
+        for port, load in loads:
+            Generator(port, load).result()
         perf.send_signal(signal.SIGINT)
         perf.wait()
         report = subprocess.check_output("perf report -q -n -i data --no-demangle --dsos ringmaster --sort sym".split(), cwd=folder, text=True)
     rows = [(int(count), symbol) for count, symbol in re.findall(r"(\d+) +\[\.\] (\S+)", report)]
-    left, hot = 0.97 * sum(count for count, _ in rows), []
+    left, hot = share * sum(count for count, _ in rows), []
     for count, symbol in rows:
         if (left := left - count) > 0:
             hot.append(pattern(symbol))
@@ -37,7 +38,10 @@ def profile(server) -> list[str]:
 
 if __name__ == "__main__":
     argparse.ArgumentParser(description=__doc__).parse_args()
-    hot = profile(standalone("ours"))
+    server = standalone("ours")
+    hot = profile(server, [(port, LONE_REQUESTS) for port in (server.port, server.client_port)], 0.97)
+    server = production("ours", "--ingress-parallel-scripts tagged", cores=8)
+    hot += profile(server, [(server.client_port, f"-t {name} --cluster no -c 8 -D 2") for name in WORKLOADS], 0.92)
     symbols = subprocess.check_output(["nm", "--just-symbols", os.path.join(RELEASE, "ringmaster")], text=True)
     instances = collections.Counter(map(pattern, symbols.split()))
     lines = [f"    *(.text.{name})\n" for name in dict.fromkeys(hot) if 0 < instances[name] <= INSTANCES_MAX]

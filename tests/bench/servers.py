@@ -149,11 +149,11 @@ def wait_until(what, condition, seconds=120):
         time.sleep(0.02)
 
 
-def standalone(kind, options="", cores=1, binary=None):
+def standalone(kind, options="", cores=1, binary=None, cpu=None):
     """A server for a plain client: 'ours' by its ingress, or 'valkey', 'redis' or 'redis8' without cluster mode."""
     if kind != "ours":
-        return Server(peer(kind, f"--cluster-enabled no {options}"))
-    server = Server(f"{ours(binary, cores)} --bootstrap yes --ingress-port {{other_port}} {options}", room=2 * cores + 2)
+        return Server(peer(kind, f"--cluster-enabled no {options}"), cpu)
+    server = Server(f"{ours(binary, cores)} --bootstrap yes --ingress-port {{other_port}} {options}", cpu, room=2 * cores + 2)
     wait_until("the cluster is up", lambda: b"cluster_state:ok" in server.client.call("CLUSTER", "INFO"))
     for core in map(Client, range(server.port, server.port + cores)):
         wait_until("the cores have loaded their files", lambda: core.info("persistence")["loading"] == "0")
@@ -161,10 +161,10 @@ def standalone(kind, options="", cores=1, binary=None):
     return server
 
 
-def production(kind, options="", cores=1):
-    """Like `standalone`, with an AOF and a replica."""
+def production(kind, options="", cores=1, cpus=(None, None)):
+    """Like `standalone`, with an AOF and a replica. `cpus` are those of the master and the replica."""
     options = f"--bind 127.0.0.1 --appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0 {options}"
-    master, replica = (standalone(kind, options, cores) for _ in range(2))
+    master, replica = (standalone(kind, options, cores, cpu=cpu) for cpu in cpus)
     replica.client.call("REPLICAOF", "127.0.0.1", master.client_port)
     wait_until("the replica is in sync", lambda: replica.client.info("replication").get("master_link_status") == "up")
     return master

@@ -2,7 +2,9 @@
 """What applications cost on the ingress with an AOF and a replica, and a model of what a CPU for each core would gain.
 
 The workloads are those of `ringmaster-bench scale -t applications --production`, which measures the gain on a large machine.
-This program runs on any number of CPUs. All figures are the master's:
+This program needs two CPUs. A server reaches its limit when requests wait at every core, so the master gets one CPU, which it
+must use up, and the replica and the generator get another. With --share-cpus, the cores take the CPUs from the generator and
+wake up for nearly every request instead. All figures are the master's:
 
   us, wakes   CPU microseconds and context switches per operation
   floor       with --floor, the same for a server that only passes requests between its threads (`tests/examples/floor.rs`).
@@ -13,7 +15,7 @@ This program runs on any number of CPUs. All figures are the master's:
   model       the time of Valkey's busiest thread, divided by the largest of: the serial time, the time of the busiest thread,
               and an equal share for each core. It ignores the network and the time for which cores wait for each other.
 """
-import argparse, re, shlex, urllib.request
+import argparse, os, re, resource, shlex, urllib.request
 
 from servers import RELEASE, Generator, Server, production
 
@@ -29,7 +31,7 @@ def measure(server, workload, options, held=lambda server: 0):
     """Per operation: CPU time, context switches, serial time, and the time of the busiest thread. Also that thread's name."""
     def load(more):
         line = f"-t {shlex.quote(workload)} --fail-if errors>0 --cluster no --timeout 60s -c {options.connections} {more}"
-        return Generator(server.client_port, line).result()["counts"]["answered"]
+        return Generator(server.client_port, line, options.cpus[1]).result()["counts"]["answered"]
 
     server.client.call("FLUSHALL", "SYNC")
     load(f"-n {options.connections}" + " --preload" * (workload == "web-cache"))
@@ -46,16 +48,19 @@ def measure(server, workload, options, held=lambda server: 0):
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--cores", type=int, default=32)
-    parser.add_argument("--connections", type=int, default=128)
+    parser.add_argument("--connections", type=int, default=1024)
     parser.add_argument("--seconds", type=float, default=6, help="for each workload and server")
     parser.add_argument("--scripts", default="tagged", help="the value of ingress-parallel-scripts")
+    parser.add_argument("--share-cpus", action="store_true")
     parser.add_argument("--floor", action="store_true")
     parser.add_argument("workloads", nargs="*", default=WORKLOADS, help=" ".join(WORKLOADS))
     options = parser.parse_args()
-    valkey = production("valkey")
-    ours = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores)
+    options.cpus = [None if options.share_cpus else end(os.sched_getaffinity(0)) for end in (min, max)]
+    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+    valkey = production("valkey", cpus=options.cpus)
+    ours = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores, options.cpus)
     if options.floor:
-        floor = Server(f"{RELEASE}/examples/floor --port {{port}} --dir {{dir}} --cores {options.cores}")
+        floor = Server(f"{RELEASE}/examples/floor --port {{port}} --dir {{dir}} --cores {options.cores}", options.cpus[0])
         floor.client_port = floor.port
     print(f"{'Valkey: us':>22}  wakes{' floor: us  wakes' * options.floor}  ours: us  wakes  serial  busiest{'':17}model of {options.cores} CPUs")
     for workload in options.workloads:
