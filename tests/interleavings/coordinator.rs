@@ -169,7 +169,7 @@ impl Process {
                 self.coordinate(&mut core, transaction);
             }
         }
-        self.cores().for_each(|other| self.lock.dismiss(other));
+        self.cores().for_each(|other| self.lock.dismiss(other, || self.lock.threads.wake(other)));
         if self.working.fetch_sub(1, Relaxed) == 1 {
             return self.cores().filter(|other| *other != me).for_each(|other| self.lock.threads.wake(other));
         }

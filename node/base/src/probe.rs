@@ -67,6 +67,10 @@ marks! {
     ForwardedCommandIsRefused,
     /// A large reply goes to the core of its client without a copy.
     ReplyIsLent,
+    /// The pieces of a request answer in one message.
+    AnswersAreJoined,
+    /// A forwarded read is answered while other replies wait for the logs of siblings.
+    ReadOvertakesShares,
     /// The barrier of a slot move waits behind postponed commands.
     BarrierIsPostponed,
     /// A connection moves to another core.

@@ -1,6 +1,7 @@
 //! Transactions, SCAN and blocking pops on several cores take no lock, and are atomic all the same.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
@@ -25,6 +26,36 @@ fn a_long_transaction_holds_up_only_the_core_that_computes() {
     wait_until("core 1 has done its part", || near.line("GET c").text() == "begun");
     expect(&mut far, "MULTI;INCR d;INCR a;EXEC", "*[:1, :1]");
     expect(&mut near, "SET {c}other 1;MGET {c}other d a", "*[1, 1, 1]");
+}
+
+#[test]
+fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_slots() {
+    let mut server = Server::start(4, &["--appendonly", "yes"]);
+    let [mut slow, mut near, mut far] = [3, 1, 2].map(|core| server.client_on(core));
+    let (mut early, mut writer) = ([1, 2].map(|core| server.client_on(core)), server.client_on(2));
+    assert_eq!(slow.call(&["MSET", "{b}1", &"x".repeat(10_000), "{b}2", &"y".repeat(10_000)]), Value::ok());
+    // `c`, `g` and `k` are in three slots of core 1.
+    expect(&mut near, "SET g old", "+OK");
+    let folder = server.process.folder.join(format!("{}/appendonlydir", server.process.port + 1));
+    let has_logged = |text: &str| {
+        let mut files = fs::read_dir(&folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+    };
+    // This wakes both cores, so that neither seems stuck.
+    expect(&mut slow, "EXISTS b c", ":0");
+    send(&mut slow, &format!("MULTI;{}SET b begun;SET c begun;EXEC", "LCS {b}1 {b}2 LEN;".repeat(2000)));
+    wait_until("core 1 has done its part", || has_logged("begun"));
+    send(&mut writer, "SET k behind");
+    wait_until("core 1 has logged the next write", || has_logged("behind"));
+    send(&mut early[0], "GET c");
+    send(&mut early[1], "GET k");
+    for _ in 0..3 {
+        expect(&mut near, "GET g", "old");
+        expect(&mut far, "GET g", "old");
+    }
+    server.crash_and_restart(&[]);
+    assert!(early.iter_mut().chain([&mut writer]).all(|client| client.read().is_none()));
+    expect(&mut server.client(), "MGET b c k g", "*[null, null, null, old]");
 }
 
 #[test]

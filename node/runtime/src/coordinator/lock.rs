@@ -335,13 +335,17 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Sends a core back to its own work if it is spare. It can still be held until its thread gets to that.
-    pub fn dismiss(&self, core: u16) {
-        if self.seat(core).order.load(SeqCst) == SPARE {
-            // A sleeping core says so itself when it has woken.
-            if self.seat(core).attends.load(SeqCst) {
-                self.seat(core).is_overdue.store(true, SeqCst);
-            }
+    /// For one that sleeps, `wake` is called in place of [`Threads::wake`], so that one system call can wake many.
+    pub fn dismiss(&self, core: u16, wake: impl FnOnce()) {
+        let seat = self.seat(core);
+        if seat.order.load(SeqCst) != SPARE {
+            return;
+        }
+        if seat.attends.load(SeqCst) {
+            seat.is_overdue.store(true, SeqCst);
             self.rouse(core);
+        } else {
+            wake();
         }
     }
 

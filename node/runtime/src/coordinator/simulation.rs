@@ -156,7 +156,7 @@ fn coordinate(
     world.commits.borrow_mut().push(transaction);
     release(&held);
     lock.unlock(me);
-    held.into_iter().for_each(|core| lock.dismiss(core));
+    held.into_iter().for_each(|core| lock.dismiss(core, || lock.threads.wake(core)));
 }
 
 fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {

@@ -81,6 +81,8 @@ pub struct Client {
     pub(super) pushed: Pushed,
     /// The size of its requests since it last had all replies of the siblings.
     pub(super) sent_ahead: usize,
+    /// See [`Client::note_settled`].
+    pub(super) settled_len: usize,
     pub(super) has_more_requests: bool,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
@@ -122,6 +124,7 @@ impl Client {
             awaited_save: 0,
             pushed: Pushed::default(),
             sent_ahead: 0,
+            settled_len: 0,
             has_more_requests: false,
             soft_limit_ms: 0,
             counted_bytes: 0,

@@ -53,6 +53,11 @@ impl Marks {
         self
     }
 
+    /// These marks, for replies that depend on no write which waits for a sibling.
+    pub(super) fn without_siblings(self) -> Marks {
+        self.without(Source::SiblingAofs).without(Source::Stream).without(Source::Senders)
+    }
+
     #[inline]
     fn covers(&self, needed: &Marks) -> bool {
         self.0.iter().zip(needed.0).all(|(passed, needed)| *passed >= needed)
@@ -66,6 +71,8 @@ pub(super) enum Recipient {
     Client(u32),
     /// This sibling. The replies are frames of the mesh.
     Sibling(u16),
+    /// The same for [`HeldReplies::send_reads`].
+    Readers(u16),
     /// Whoever has a [`Receipt`]. The batches are empty, and make the sources wake this core.
     Receipts,
 }
@@ -121,6 +128,12 @@ impl HeldReplies {
         self.required.0[source as usize] > self.passed(source)
     }
 
+    /// Whether they wait until siblings have logged their shares of a transaction.
+    #[inline]
+    pub fn waits_for_shares(&self) -> bool {
+        self.waits_for(Source::Stream) || self.waits_for(Source::SiblingAofs)
+    }
+
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
@@ -143,6 +156,11 @@ impl HeldReplies {
     #[inline]
     pub(super) fn must_hold(&self, recipient: Recipient, needed: Marks) -> bool {
         !self.passed.covers(&needed) || self.batches.contains_key(&recipient)
+    }
+
+    /// Whether replies for a sibling must be held, even if they need not wait for the `ignored` sources.
+    pub fn holds_for_sibling(&self, core: u16, ignored: impl Iterator<Item = Source>) -> bool {
+        self.must_hold(Recipient::Sibling(core), ignored.fold(self.required, Marks::without))
     }
 
     /// Adds replies behind all others of their recipient, and leaves `replies` empty.
@@ -177,6 +195,15 @@ impl HeldReplies {
         });
     }
 
+    /// Sends or holds reply `frames` for a sibling that depend on no write which waits for other cores.
+    pub fn send_reads(&mut self, mesh: &mut Mesh<impl Payload>, core: u16, frames: Vec<u8>) {
+        let (readers, needed) = (Recipient::Readers(core), self.required.without_siblings());
+        match self.must_hold(readers, needed) {
+            true => self.hold(readers, needed, &mut Reply::from_encoded(frames, Proto::Resp2)),
+            false => mesh.send(core, SizedMessage::replies(frames)),
+        }
+    }
+
     /// For an answer that is kept elsewhere, and must wait like the replies of this iteration.
     pub fn receipt(&mut self) -> Receipt {
         if !self.passed.covers(&self.required) {
@@ -202,7 +229,9 @@ impl HeldReplies {
                 match *recipient {
                     Recipient::Receipts => {}
                     Recipient::Client(index) => release(index, replies),
-                    Recipient::Sibling(core) => mesh.send(core, SizedMessage::replies(replies.into_buffer())),
+                    Recipient::Sibling(core) | Recipient::Readers(core) => {
+                        mesh.send(core, SizedMessage::replies(replies.into_buffer()))
+                    }
                 }
             }
             !batches.is_empty()
@@ -212,7 +241,7 @@ impl HeldReplies {
     /// Calls `each` with the frames of each sibling that wait for `source`.
     pub fn each_of_siblings(&self, source: Source, mut each: impl FnMut(u16, &[u8])) {
         for (recipient, batches) in &self.batches {
-            let Recipient::Sibling(core) = *recipient else { continue };
+            let (Recipient::Sibling(core) | Recipient::Readers(core)) = *recipient else { continue };
             let waiting =
                 batches.iter().filter(|(needed, _)| needed.0[source as usize] > self.passed(source));
             waiting.for_each(|(_, replies)| each(core, &to_bytes(replies)));

@@ -3,6 +3,8 @@
 //! The bytes of a send must stay in place until it completes, while new replies are written. So a send takes the
 //! client's reply buffer as a whole and keeps it here. Replies that have waited in [`HeldReplies`] are sent first.
 
+use std::ops::Range;
+
 use base::probe::{self, Mark};
 use resp::{Reply, Segment};
 use runtime::ring::{ClientRing, Op};
@@ -97,9 +99,19 @@ impl Client {
         let (needed, recipient) =
             (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
         let needed = if self.has_used_keys() { needed } else { needed.without(Source::Replicas) };
+        let is_settled = std::mem::take(&mut self.settled_len) == self.ready().len();
+        let needed = if is_settled { needed.without_siblings() } else { needed };
         if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
             self.held.get_or_insert_default().waiting += self.ready().len();
             held.hold(recipient, needed, self.ready_mut());
+        }
+    }
+
+    /// Notes that these bytes of [`Client::ready`] depend on no write of this core that waits for a sibling.
+    #[inline]
+    pub fn note_settled(&mut self, bytes: Range<usize>) {
+        if self.settled_len == bytes.start {
+            self.settled_len = bytes.end;
         }
     }
 

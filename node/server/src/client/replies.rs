@@ -101,13 +101,15 @@ impl Client {
         self.unsent_replies() > 0 || self.has_held_replies()
     }
 
-    /// Stores a reply, or a part of one, that a sibling has sent.
+    /// Stores a reply, or a part of one. One that a sibling has sent `is_settled`, because it has waited there.
     #[inline]
-    pub fn store_reply(&mut self, reply_seq: u32, resp: &[u8]) {
-        if let Some(queue) = &mut self.reply_queue
-            && !queue.release_next(reply_seq, resp, &self.reply)
-        {
+    pub fn store_reply(&mut self, reply_seq: u32, resp: &[u8], is_settled: bool) {
+        let Some(queue) = &mut self.reply_queue else { return };
+        let start = queue.ready.len();
+        if !queue.release_next(reply_seq, resp, &self.reply) {
             queue.fill(reply_seq, resp, self.reply.proto);
+        } else if is_settled {
+            self.note_settled(start..start + resp.len());
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use base::probe::{self, Mark};
 use commands::Error;
+use config::AppendFsync;
 use replication::Ticket;
 use resp::Reply;
 use runtime::clock::TscInstant;
@@ -209,6 +210,23 @@ impl Core {
         self.visit_cores(&cores, |core| core.mesh.reply(session, reply_seq, &Reply::default())).len()
     }
 
+    /// Does the job of [`Core::request_commits`] for a client of this core without any answer, if the transaction has written:
+    /// a share in the AOF of this core makes its replies wait for the other shares. Returns false if that would cost an fsync, or
+    /// if replicas must confirm the writes.
+    pub fn commit_by_own_share(&mut self) -> bool {
+        let config = self.env.config();
+        let is_enough = self.aof.is_in_force()
+            && self.cluster.myself().is_master()
+            && config.persistence.appendfsync != AppendFsync::Always
+            && !config.ringmaster.synchronous_replication;
+        let ties = is_enough
+            && self
+                .visit_cores(&self.cores_of_transaction(), |core| core.propagation.has_writes())
+                .contains(&true);
+        self.coordinator.ties_own_log |= ties;
+        ties
+    }
+
     /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
     pub fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
         self.coordinator.commit = Some((session, reply_seq));
@@ -369,6 +387,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
     };
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);
+        core.propagation.unsettled_mut().begin_with_all();
         let is_due = serves_blocked && blocking::serve_local_waiters(core);
         core.publish_journal();
         core.update_gate();

@@ -67,7 +67,10 @@ pub fn end_turn(core: &mut Core) {
     if !mem::take(&mut coordinator.has_turn) {
         return;
     }
-    coordinator.spare.drain(..).for_each(|core| env.process().coordinator_lock().dismiss(core));
+    coordinator
+        .spare
+        .drain(..)
+        .for_each(|core| env.process().coordinator_lock().dismiss(core, || mesh.wake(core)));
     let mut claims = shared.turns.claims();
     claims.end(env.index(), |next| mesh.send(next, || Message::Turn));
     if !coordinator.awaiting_turn.is_empty() && claims.ask(env.index(), &coordinator.wanted) {

@@ -240,7 +240,7 @@ impl Core {
             if !effects.iter().all(is_traffic) {
                 self.close_gate();
                 // It may have got slots from a sibling.
-                self.propagation.journal_mut().fence(self.mesh.gates());
+                self.propagation.fence(self.mesh.gates());
             }
             // One save covers all effects of a batch, and it comes first: packets may leave only after the state that
             // they announce is saved.

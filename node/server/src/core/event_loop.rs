@@ -143,11 +143,16 @@ impl EventLoop {
         core.clients.start_receives(&mut self.ring);
         group::keep_up(core);
         self.commit(core);
+        if !core.held_replies.waits_for_shares() {
+            core.propagation.unsettled_mut().end();
+        }
         core.replication.note_stored(&core.held_replies);
         search::end_iteration(core);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
+        ingress::send_deferred(core);
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);
+        core.stop_awaiting_shares();
         shutdown::advance(core);
         if core.clients.has_yielded() && !core.scheduler.serves_clients_first() {
             core.scheduler.keep_awake();

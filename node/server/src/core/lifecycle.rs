@@ -75,10 +75,26 @@ impl Core {
             || self.replication.must_serve_replicas()
             || self.propagation.journal().has_news()
             || self.ingress.has_work()
+            || self.ingress.deferred().next().is_some()
             || self.coordinator.has_turn()
             || self.cluster.has_effects()
             || self.group.has_work()
             || self.replication.has_verdict(&self.held_replies)
+    }
+
+    /// Asks the siblings not to wake this core when they have logged their shares, if nothing here waits for that.
+    #[inline]
+    pub fn stop_awaiting_shares(&self) {
+        let held = &self.held_replies;
+        if held.waits_for_shares()
+            && held.is_empty()
+            && !self.ingress.awaits_journal()
+            && !self.replication.awaits_logs()
+            && !self.shared.shutdown.is_requested()
+        {
+            self.shared.journals.stop_waking(self.env.index());
+            self.aof.stop_waking();
+        }
     }
 
     /// Lets the process know whether this core refuses commands, and whether it holds back writes or is about to. A

@@ -173,6 +173,10 @@ impl Payload for Message {
         matches!(self, Message::Published(_) | Message::Monitored { .. } | Message::Redirected { .. })
     }
 
+    fn can_wait(&self) -> bool {
+        matches!(self, Message::EndWait(..))
+    }
+
     fn is_handover(&self) -> bool {
         matches!(self, Message::Handover(_))
     }

@@ -70,7 +70,15 @@ impl Core {
         let noted = self.telemetry.log_mark();
         self.telemetry.log_large_request(&self.env, command, args);
         self.telemetry.set_log_client(noted, client.peer(), client.name());
+        let start = client.reply().len();
         let outcome = self.call_once(client, command, args, slot, context);
+        if slot.is_some_and(|slot| self.overtakes_shares(command, slot))
+            && outcome.is_ok()
+            && !client.has_reply_queue()
+            && !client.is_muted()
+        {
+            client.note_settled(start..client.reply().len());
+        }
         // Includes the commands of a transaction or script. A command that blocks is counted when its wait ends.
         client.count_commands(self.telemetry.commands_processed().saturating_sub(before));
         if !self.blocked.is_empty() && self.blocked.get(context.session).is_some()

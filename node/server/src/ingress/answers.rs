@@ -19,7 +19,7 @@ impl Ingress {
     fn answer_own(&mut self, clients: &mut Clients, session: SessionId, reply_seq: u32, reply: &Reply) {
         let is_running = clients.of(session).is_none() && clients.is_current(session);
         if let Some(resp) = reply.as_plain().filter(|_| !is_running) {
-            return self.store_replies(clients, session, (reply_seq, resp), &mut &[][..]);
+            return self.store_replies(clients, session, (reply_seq, resp), None);
         }
         let mut copy = Reply::new(reply.proto);
         copy.append(reply);
@@ -54,13 +54,14 @@ impl Ingress {
         }
     }
 
-    /// Stores a reply in the queue of a client of this core, with those to the same pipeline that follow in `frames`.
+    /// Stores a reply in the queue of a client of this core, with those to the same pipeline that follow in the `frames`
+    /// of a sibling.
     fn store_replies(
         &mut self,
         clients: &mut Clients,
         session: SessionId,
         (reply_seq, resp): (u32, &[u8]),
-        frames: &mut &[u8],
+        mut frames: Option<&mut &[u8]>,
     ) {
         let Some(mut client) = clients.take(session) else {
             self.outbox.note_reply(session, reply_seq);
@@ -74,10 +75,10 @@ impl Ingress {
             {
                 client.store_long_reply(reply_seq, long);
             } else {
-                client.store_reply(reply_seq, resp);
+                client.store_reply(reply_seq, resp, frames.is_some());
             }
             self.outbox.note_reply(session, reply_seq);
-            next = frame::next_reply(session, frames);
+            next = frames.as_mut().and_then(|frames| frame::next_reply(session, frames));
         }
         put_back(clients, client);
     }
@@ -119,7 +120,7 @@ pub fn take_replies(core: &mut Core, mut frames: &[u8]) {
         let session = SessionId { core: core.env.index(), index, generation };
         match answer {
             Answer::Reply(reply_seq, resp) => {
-                core.ingress.store_replies(&mut core.clients, session, (reply_seq, resp), &mut frames)
+                core.ingress.store_replies(&mut core.clients, session, (reply_seq, resp), Some(&mut frames))
             }
             Answer::EndOfWait(resp) => {
                 let lent = core.ingress.lent_replies.take(frame::ending_wait(session), 0);

@@ -21,7 +21,7 @@ use crate::eviction::make_room;
 use crate::exec::admission;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
-use crate::ingress::{answers, count_script_call};
+use crate::ingress::{answers, count_script_call, deferred};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
@@ -158,7 +158,13 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
     set_log_client(core, header.session, noted);
     if !reply.is_empty() {
         core.telemetry.finish_request(reply.len());
-        answers::answer(core, header.session, header.reply_seq, reply);
+        match core.overtakes_shares(header.command(), header.slot)
+            && header.kind == Kind::Run
+            && !header.tracks
+        {
+            true => deferred::answer_read(core, header.session, header.reply_seq, reply),
+            false => answers::answer(core, header.session, header.reply_seq, reply),
+        }
     }
     if header.tracks {
         tracking::release_invalidations(core);

@@ -5,7 +5,7 @@
 //! - `request`: chooses the way of a request, and keeps it behind the earlier ones of its client.
 //! - `forward`, `multi`: send a command, or a key to watch, to the sibling that owns the slot.
 //! - `forwarded`: runs what siblings have sent.
-//! - `answers`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
+//! - `answers`, `deferred`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
 //! - `queued`: runs pipelines, MGET, MSET, transactions and PUBLISH in one order on several cores, without holding any.
 //! - `slot_scripts`: runs a script on the core of its slot.
@@ -18,6 +18,7 @@
 
 mod answers;
 mod cross_core;
+mod deferred;
 mod each_slot;
 mod fan_out;
 pub mod follow;
@@ -40,6 +41,7 @@ pub use cross_core::{
     admit_across_cores, check_script_write, cores_of_command, finish_cross_core, has_copies, open_request,
     rerun_cross_core_wait, run_data_across_cores, run_server_command,
 };
+pub use deferred::send_deferred;
 pub use fan_out::on_report;
 pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
@@ -72,6 +74,7 @@ pub struct Ingress {
     scan: (Cores, u64),
     /// Replies that this core has written for a client of its own while another request of that client was running.
     own_replies: Vec<(SessionId, u32, Reply)>,
+    deferred: Vec<deferred::Deferred>,
     /// The clients that go on when more records of this core are in the stream of the process.
     behind_journal: Vec<SessionId>,
 }
@@ -81,6 +84,11 @@ impl Ingress {
     #[inline]
     pub fn has_work(&self) -> bool {
         !self.outbox.is_empty() || !self.own_replies.is_empty()
+    }
+
+    #[inline]
+    pub fn awaits_journal(&self) -> bool {
+        !self.behind_journal.is_empty()
     }
 
     /// Postpones a request until [`Ingress::resume_behind_journal`].

@@ -268,6 +268,13 @@ pub fn begin_reply(out: &mut Vec<u8>, session: SessionId, reply_seq: u32, len: u
     out.extend_from_slice(&header);
 }
 
+/// Appends a whole reply.
+#[inline]
+pub fn write_reply(out: &mut Vec<u8>, session: SessionId, reply_seq: u32, reply: &resp::Reply) {
+    begin_reply(out, session, reply_seq, reply.len());
+    reply.copy_to(out);
+}
+
 /// Appends an invalidation of `keys`.
 pub fn write_invalidation_frame(
     out: &mut Vec<u8>,

@@ -22,6 +22,7 @@ use replication::Ticket;
 use runtime::allocator;
 use smallvec::SmallVec;
 
+use crate::mesh::joint_answer::JointAnswer;
 use crate::process::session::SessionId;
 
 /// The pieces that a core accepts. Each level includes those before it.
@@ -78,6 +79,7 @@ pub struct Piece {
     pub now_ms: u64,
     /// The gates hand them out. Their memory is counted on no core.
     pub tickets: Tickets,
+    pub joint_answer: Option<JointAnswer>,
 }
 
 /// A slot that a piece uses.
@@ -97,6 +99,8 @@ pub struct Pieces {
     pub slots: SmallVec<[SlotUse; 12]>,
     /// The process writes a replication stream.
     pub has_stream: bool,
+    /// The siblings may answer as one.
+    pub joins_answers: bool,
 }
 
 impl Pieces {
@@ -244,7 +248,7 @@ impl Gates {
         all: &mut Pieces,
         commit: impl FnOnce() -> Option<u32>,
     ) -> Result<(), Refusal> {
-        let Pieces { pieces, slots, has_stream } = all;
+        let Pieces { pieces, slots, has_stream, joins_answers } = all;
         let mut entries: SmallVec<[_; 8]> = pieces.iter().map(|piece| self.lock(piece.core)).collect();
         if entries.iter().any(|entry| entry.is_held) {
             return Err(Refusal::Held);
@@ -272,7 +276,14 @@ impl Gates {
         let has_aof = entries.iter().any(|entry| entry.promise.has_aof);
         let ticket = ((has_aof || *has_stream) && writers().count() > 1)
             .then(|| Ticket { number: self.next_ticket(), cores: writers().collect() });
+        // If one of those that answer together has the ticket, all have it.
+        let joins = |piece: &Piece| {
+            *joins_answers && piece.core != self.own && (ticket.is_none() || piece.needs == Admits::Writes)
+        };
+        let joining = pieces.iter().filter(|piece| joins(piece)).count();
+        let mut joint = (joining > 1).then(|| JointAnswer::among(joining));
         for (mut piece, entry) in pieces.drain(..).zip(&mut entries) {
+            piece.joint_answer = joint.as_mut().filter(|_| joins(&piece)).and_then(Iterator::next);
             let copy =
                 |is_logged| ticket.as_ref().filter(|_| is_logged && piece.needs == Admits::Writes).cloned();
             piece.tickets =

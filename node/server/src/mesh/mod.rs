@@ -8,6 +8,7 @@
 //!
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues that give transactions and pipelines one order on all cores.
+//! - `joint_answer`: one message for the answers of all pieces of a request.
 //! - `pulse`: shows which cores may be stuck.
 //! - `queue`: the queue from one core to another.
 //! - `sized_message`: keeps the memory count of each core right.
@@ -15,9 +16,12 @@
 
 pub mod frame;
 pub mod gates;
+pub mod joint_answer;
 mod pulse;
 mod queue;
 pub mod sized_message;
+#[cfg(test)]
+mod tests;
 mod waker;
 
 use std::collections::VecDeque;
@@ -60,8 +64,11 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
 /// Writes wait while the notices that have no room in the queues take more than this many bytes.
 const NOTICES_MAX: usize = 1 << 20;
 
-/// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
-const NEW_BUFFER: usize = 4096;
+/// Initial capacity of a frame buffer, in bytes.
+const NEW_BUFFER: usize = 1024;
+
+/// The capacity up to which such a buffer outlasts a burst.
+const RESTING_BUFFER: usize = 16 * 1024;
 
 /// What the mesh must know about the messages that it carries. They are defined above all subjects that send them.
 pub trait Payload {
@@ -79,6 +86,9 @@ pub trait Payload {
 
     /// Whether it has slots with their keys.
     fn is_handover(&self) -> bool;
+
+    /// Whether it can wait until the receiver wakes up for another reason.
+    fn can_wait(&self) -> bool;
 }
 
 /// A message, with the number of pieces that were queued for its receiver before it.
@@ -93,8 +103,8 @@ struct PeerQueue<M> {
     replies: Vec<u8>,
     /// Messages not yet in the queue, oldest first.
     backlog: VecDeque<SizedMessage<M>>,
-    /// Messages have entered the queue since the receiver was last woken.
-    has_sent: bool,
+    /// The next [`Mesh::flush`] wakes the receiver.
+    must_wake: bool,
 }
 
 /// The memory of some kinds of messages in backlogs, in bytes.
@@ -166,18 +176,22 @@ impl<M: Payload> PeerQueue<M> {
         waker: Arc<CoreWaker>,
     ) -> PeerQueue<M> {
         let (requests, replies) = (Vec::new(), Vec::new());
-        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), has_sent: false }
+        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), must_wake: false }
     }
 
-    /// Moves collected messages into the queue, the replies only `with_replies`. Returns whether any message was sent.
-    fn flush(&mut self, sender: CoreBits, pieces: u64, unsent: &mut Unsent, with_replies: bool) -> bool {
+    /// Moves collected messages into the queue, the replies only `with_replies`.
+    fn flush(&mut self, sender: CoreBits, pieces: u64, unsent: &mut Unsent, with_replies: bool) {
         if !self.requests.is_empty() {
             self.backlog.push_back(SizedMessage::requests(std::mem::take(&mut self.requests)));
         }
         if with_replies && !self.replies.is_empty() {
             self.backlog.push_back(SizedMessage::replies(std::mem::take(&mut self.replies)));
         }
+        if self.backlog.is_empty() {
+            return;
+        }
         while let Some(message) = self.backlog.pop_front() {
+            self.must_wake |= !message.peek().can_wait();
             let (bytes, of_notice, of_handover) =
                 (message.bytes(), message.notice_bytes(), message.handover_bytes());
             match self.sender.push((message, pieces)) {
@@ -185,23 +199,20 @@ impl<M: Payload> PeerQueue<M> {
                     allocator::add_held_bytes(-bytes);
                     unsent.notices -= of_notice;
                     unsent.handovers -= of_handover;
-                    self.has_sent = true;
                 }
                 Err((message, _)) => {
                     probe::mark(Mark::MeshQueueIsFull);
                     self.backlog.push_front(message);
+                    self.must_wake = true;
                     break;
                 }
             }
         }
-        if self.has_sent {
-            self.waker.report_mail(sender);
-        }
-        std::mem::take(&mut self.has_sent)
+        self.waker.report_mail(sender);
     }
 
     fn has_outgoing(&self) -> bool {
-        self.has_sent || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
+        self.must_wake || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
     }
 }
 
@@ -319,8 +330,7 @@ impl<M: Payload> Mesh<M> {
     #[inline]
     pub fn reply(&mut self, session: SessionId, reply_seq: u32, reply: &Reply) {
         let Some(replies) = self.replies(session.core) else { return };
-        frame::begin_reply(replies, session, reply_seq, reply.len());
-        reply.copy_to(replies);
+        frame::write_reply(replies, session, reply_seq, reply);
     }
 
     /// Sends a message to every sibling.
@@ -402,7 +412,7 @@ impl<M: Payload> Mesh<M> {
             if peer.backlog.is_empty() && peer.requests.is_empty() {
                 continue;
             }
-            peer.has_sent = peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, false);
+            peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, false);
         }
     }
 
@@ -431,10 +441,19 @@ impl<M: Payload> Mesh<M> {
         pieces: &mut Pieces,
         commit: impl FnOnce() -> Option<u32>,
     ) -> Result<(), Refusal> {
-        for piece in &pieces.pieces {
-            self.address(piece.core).into_iter().for_each(|peer| peer.has_sent = true);
-        }
+        pieces.pieces.iter().for_each(|piece| self.wake(piece.core));
         self.gates.queue(pieces, commit)
+    }
+
+    /// Has the next [`Mesh::flush`] wake a sibling if it sleeps.
+    #[inline]
+    pub fn wake(&mut self, core: u16) {
+        self.address(core).into_iter().for_each(|peer| peer.must_wake = true);
+    }
+
+    /// Whether a sibling gets something in this iteration.
+    pub fn has_outgoing_for(&self, core: u16) -> bool {
+        self.any_of(self.addressed & bit_of(core.into()), PeerQueue::has_outgoing)
     }
 
     /// Whether messages have come for a sibling since it last looked.
@@ -484,15 +503,14 @@ impl<M: Payload> Mesh<M> {
 
     /// Frees the unused buffers and queues that a burst has enlarged.
     pub fn shrink(&mut self) {
-        for (core, peer) in self.peers.iter_mut().enumerate() {
+        for peer in &mut self.peers {
             let Some(peer) = peer.as_mut().filter(|peer| peer.backlog.is_empty()) else { continue };
             peer.backlog.shrink_to_fit();
             if peer.sender.shrink() {
-                peer.has_sent = true;
-                self.addressed |= bit_of(core);
+                peer.waker.report_mail(self.own);
             }
         }
-        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
+        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > RESTING_BUFFER;
         self.spare.retain(|buffer| !is_large(buffer));
         let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);
         in_use.filter(|buffer| is_large(buffer)).for_each(|buffer| *buffer = Vec::new());
@@ -512,7 +530,8 @@ impl<M: Payload> Mesh<M> {
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {
             let Some(peer) = &mut self.peers[core] else { continue };
-            if peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, true)
+            peer.flush(self.own, self.gates.queued_for(core as u16), &mut self.unsent, true);
+            if std::mem::take(&mut peer.must_wake)
                 && let Some(ring_fd) = peer.waker.claim_wake_up()
             {
                 wake(ring_fd);
@@ -545,30 +564,5 @@ impl<M: Payload> Mesh<M> {
     /// Withdraws the announcement: senders need not wake up this core.
     pub fn end_wait(&self) {
         self.waker.end_wait();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::message::Message;
-
-    #[test]
-    fn every_message_of_many_cores_arrives_in_its_order() {
-        let (mut meshes, count) = (connect_cores(130), 3 * queue_len(130) as u64);
-        let (receiver, senders) = meshes.split_last_mut().unwrap();
-        for sender in &mut *senders {
-            (0..count).for_each(|number| sender.send(129, || Message::MoveBarrierReturned(number)));
-        }
-        let mut next = [0; 129];
-        while senders.iter().any(Mesh::has_outgoing) {
-            senders.iter_mut().for_each(|sender| sender.flush(drop));
-            assert!(!receiver.announce_wait());
-            while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
-                assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);
-            }
-        }
-        assert_eq!(next, [count; 129]);
-        assert!(receiver.announce_wait());
     }
 }

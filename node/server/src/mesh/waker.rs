@@ -33,7 +33,7 @@ impl CoreWaker {
         self.ring_fd.store(ring_fd, Ordering::Release);
     }
 
-    /// Tells the core that `sender` has put messages into its queue. [`CoreWaker::claim_wake_up`] must follow.
+    /// Tells the core that `sender` has put messages into its queue. [`CoreWaker::claim_wake_up`] must follow, unless they can wait.
     #[inline]
     pub fn report_mail(&self, sender: CoreBits) {
         self.mail.fetch_or(sender, Ordering::SeqCst);

@@ -103,6 +103,11 @@ impl Journals {
             progress: (0..cores).map(|_| Progress::default()).collect(),
         }
     }
+
+    /// Takes back the request of `core` to be woken; see [`Journal::lag`].
+    pub fn stop_waking(&self, core: u16) {
+        self.progress[usize::from(core)].is_waiting.store(false, SeqCst);
+    }
 }
 
 /// The slots of which a sibling is about to serve a copy.
@@ -247,7 +252,7 @@ impl Journal {
     }
 
     /// Has the batches to come follow all that siblings have published, because keys may have come from there.
-    pub fn fence(&mut self, gates: &Gates) {
+    pub(super) fn fence(&mut self, gates: &Gates) {
         if self.is_on {
             self.records.push((Tie::After(gates.tickets_done()), Record::default()));
         }

@@ -29,9 +29,11 @@
 mod apart;
 pub mod batch;
 pub mod journal;
+pub mod unsettled;
 
 use std::mem;
 
+use base::key_slot;
 use base::probe::{self, Mark};
 use commands::Args;
 use commands::table::CommandRef;
@@ -40,11 +42,13 @@ use scripting::PropagateTo;
 use store::{DbIndex, EntryRef};
 
 use crate::keyspace::{Data, delete_command};
+use crate::mesh::gates::Gates;
 use crate::process::env::Env;
 use crate::propagation::batch::{
     AOF, CHANGE, CORE_REPLICAS, DROPS_INDEXES, EXPORTS, INDEX, PROCESS_REPLICAS, PropagationBatch, Targets,
 };
 use crate::propagation::journal::Journal;
+use crate::propagation::unsettled::Unsettled;
 
 /// Everything a core needs to propagate its writes.
 #[derive(Default)]
@@ -59,6 +63,7 @@ pub struct Propagation {
     has_exports: bool,
     /// The commands for the replicas of the process.
     journal: Journal,
+    unsettled: Unsettled,
     /// Set while the commands belong to a share: their place in its transaction.
     step: Option<u64>,
     /// The share has commands.
@@ -103,6 +108,22 @@ impl Propagation {
         &mut self.journal
     }
 
+    #[inline]
+    pub fn unsettled(&self) -> &Unsettled {
+        &self.unsettled
+    }
+
+    #[inline]
+    pub fn unsettled_mut(&mut self) -> &mut Unsettled {
+        &mut self.unsettled
+    }
+
+    /// See [`Journal::fence`].
+    pub fn fence(&mut self, gates: &Gates) {
+        self.unsettled.begin_with_all();
+        self.journal.fence(gates);
+    }
+
     /// Has the commands to come belong to this step of a transaction on several cores, or to none.
     #[inline]
     pub fn set_step(&mut self, step: Option<u64>) {
@@ -113,6 +134,11 @@ impl Propagation {
     #[inline]
     pub fn is_sharing(&self) -> bool {
         self.step.is_some()
+    }
+
+    /// Whether that transaction has commands here.
+    pub fn has_writes(&self) -> bool {
+        self.has_share || self.batch.has_commands()
     }
 
     /// Whether it has delivered commands since the last call.
@@ -155,6 +181,10 @@ impl Propagation {
 
     /// Adds a command for the selected database to the open batch.
     pub fn add_words(&mut self, data: &Data, words: &[&[u8]]) {
+        self.unsettled.add(match words {
+            [b"DEL" | b"UNLINK", key] => Some(key_slot(key)),
+            _ => None,
+        });
         let (db, marks) = if words[0].starts_with(b"FT.") { (0, INDEX) } else { (data.keys().selected(), 0) };
         self.add(db, words.iter().copied().map(Segment::Bytes), self.propagate_to, marks);
     }
@@ -172,6 +202,14 @@ impl Propagation {
         let db = data.keys().selected();
         let delete = delete_command(env.config().keyspace.lazyfree_lazy_expire);
         let effects = data.effects_mut();
+        if self.unsettled.has_begun() {
+            effects.expired.iter().for_each(|key| self.unsettled.add(Some(key_slot(key))));
+            if effects.databases.is_some() {
+                self.unsettled.add(None);
+            } else if effects.dirty > 0 || effects.propagate.is_some() {
+                _ = command.each_key(args, &mut |at| self.unsettled.add(Some(key_slot(args[at]))));
+            }
+        }
         let (is_shared, targets, journal) = (self.is_sharing(), self.propagate_to, &mut self.journal);
         let is_flush = effects.databases.is_some() && env.process().core_count() > 1;
         if is_flush && !is_shared && journal.is_on() && targets.replicas {
@@ -254,6 +292,7 @@ impl Propagation {
 
     /// Adds the commands that recreate `entry`.
     pub fn add_value(&mut self, db: DbIndex, entry: EntryRef<'_>) {
+        self.unsettled.add(None);
         let targets = self.propagate_to;
         if !self.has_own_targets && !self.has_exports && self.journal.is_muted {
             return;

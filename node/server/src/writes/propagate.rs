@@ -15,7 +15,7 @@ impl Core {
     fn feed_targets(&mut self) {
         // MIGRATE may have brought the key, or its source may have just deleted it.
         if self.cluster.has_open_slots() && !self.propagation.is_sharing() {
-            self.propagation.journal_mut().fence(self.mesh.gates());
+            self.propagation.fence(self.mesh.gates());
         }
         let batch = self.propagation.batch();
         batch.read(CORE_REPLICAS, |parts, span| {

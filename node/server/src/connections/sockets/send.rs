@@ -206,6 +206,7 @@ pub fn drop_unconfirmed_replies(core: &mut Core, unfinished: &[SessionId]) {
     };
     core.held_replies.each_of_siblings(Source::Replicas, &mut collect);
     core.mesh.for_each_replies(|core, frames| collect(core, frames));
+    core.ingress.deferred().for_each(|(core, frames)| collect(core, frames));
     // The frames follow as usual, and find their clients closed.
     for (core_index, sessions) in others {
         core.mesh.send(core_index, || Message::CloseClients(sessions.clone()));

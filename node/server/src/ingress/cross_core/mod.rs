@@ -138,6 +138,7 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
     if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
         let missing = match suspended {
             Some(_) => core.claimed_cores().len() - 1,
+            None if core.tracking.of(client.index()).is_none() && core.commit_by_own_share() => 0,
             None => core.request_commits(session, reply_seq),
         };
         client.expect_commits(reply_seq, missing);

@@ -149,6 +149,8 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     core.env.update_clock();
     let (count, now_ms, proto) = (all.pieces.len(), core.env.now_ms(), client.proto());
     all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
+    // The answers to a pipeline travel in batches anyway, and invalidations must keep their places among them.
+    all.joins_answers = !client.is_pipelining() && core.tracking.of(client.index()).is_none();
     all.has_stream = core.shared.replication.has_backlog();
     // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
     let is_logged = count > 1 && (all.has_stream || core.env.config().persistence.appendonly);

@@ -108,10 +108,13 @@ pub fn run_pieces(core: &mut Core, count: u64) {
     core.telemetry.timer().stop();
     // Evictions are no part of a transaction.
     make_room(core);
-    while let Some(piece) = core.mesh.gates_mut().next_piece(count) {
+    while let Some(mut piece) = core.mesh.gates_mut().next_piece(count) {
         probe::require(|| can_run(core) >= piece.needs, "a gate keeps its promise");
+        if piece.tickets.aof.is_some() || piece.tickets.stream.is_some() {
+            core.propagation.unsettled_mut().begin();
+        }
         if let Some((session, reply_seq)) = piece.reply_to {
-            run_piece(core, &piece, session, reply_seq, &mut reply);
+            run_piece(core, &mut piece, session, reply_seq, &mut reply);
         } else {
             base::prefetch::bytes(&piece.frames);
             run_commands(core, &piece.frames, true);

@@ -17,7 +17,7 @@ use crate::eviction::make_room;
 use crate::ingress::cross_core::slot_of;
 use crate::ingress::forwarded::{admit_frame, context_of, each_frame};
 use crate::ingress::queued::{is_message, is_sharded};
-use crate::ingress::{answers, count_call};
+use crate::ingress::{count_call, deferred};
 use crate::mesh::frame::{self, Header, Words};
 use crate::mesh::gates::{Admits, Piece};
 use crate::process::session::SessionId;
@@ -30,7 +30,7 @@ use crate::{pubsub, tracking};
 /// Runs a piece and sends its answer, for which `reply` is the buffer.
 pub(super) fn run_piece(
     core: &mut Core,
-    piece: &Piece,
+    piece: &mut Piece,
     session: SessionId,
     reply_seq: u32,
     reply: &mut Reply,
@@ -54,7 +54,7 @@ pub(super) fn run_piece(
         core.env.set_clock(now_ms);
     }
     set_log_client(core, session, noted);
-    answers::answer(core, session, reply_seq, reply);
+    deferred::answer_piece(core, piece, (session, reply_seq), reply);
     reply.clear();
     if holds_invalidations {
         tracking::release_invalidations(core);

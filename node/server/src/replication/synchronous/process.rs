@@ -281,6 +281,13 @@ impl Replication {
             })
     }
 
+    /// Whether more than held replies may wait for the AOFs or for the stream of the process.
+    pub fn awaits_logs(&self) -> bool {
+        !self.waits().is_empty()
+            || !self.unconfirmed.on_stored.is_empty()
+            || !self.unconfirmed.batches.is_empty()
+    }
+
     /// On a replica: ready when the AOFs have what this core had applied at the first call, as a reply would need it.
     pub fn poll_stored(&mut self, is_first: bool, context: &Context<'_>) -> Poll<()> {
         if !is_first && self.unconfirmed.on_stored.is_empty() {

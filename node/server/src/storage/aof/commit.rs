@@ -23,11 +23,16 @@ use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::aof::Aof;
-use crate::storage::aof::links::Positions;
+use crate::storage::aof::links::{Links, Positions};
 use crate::storage::aof::resume::{mark_offset, renew_offset};
 use crate::storage::aof::writer::Writer;
 
 impl Aof {
+    /// Lets this core sleep on when the siblings have stored their shares, unless that must begin a round.
+    pub fn stop_waking(&self) {
+        self.links.iter().filter(|_| self.hurried <= self.durable).for_each(Links::stop_waking);
+    }
+
     /// Finds out what no crash can take away. Returns whether that has grown.
     fn update_durable(&mut self, env: &Env) -> bool {
         let config = &env.config().persistence;

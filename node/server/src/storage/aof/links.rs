@@ -309,6 +309,11 @@ impl Links {
         audience
     }
 
+    /// Takes back the request of [`Links::publish`] to be woken.
+    pub fn stop_waking(&self) {
+        self.board().is_waiting.store(false, SeqCst);
+    }
+
     /// Whether all cores have stored their shares of the transactions before `position`.
     pub fn has_all_shares_before(&self, position: u64) -> bool {
         self.unsettled.front().is_none_or(|(_, start)| position <= *start)

@@ -1,0 +1,36 @@
+//! Tests of the queues between cores, and of when they wake a core.
+
+use super::*;
+use crate::core::message::Message;
+
+#[test]
+fn messages_that_can_wait_wake_their_receiver_only_when_its_queue_is_full() {
+    let [mut sender, receiver] = connect_cores(2).try_into().ok().unwrap();
+    let (session, mut is_woken) = (SessionId { core: 0, index: 0, generation: 0 }, false);
+    assert!(receiver.announce_wait());
+    while !sender.has_unsent_messages() {
+        assert!(!is_woken);
+        sender.send(1, || Message::EndWait(session, 0));
+        sender.flush(|_| is_woken = true);
+    }
+    assert!(is_woken);
+}
+
+#[test]
+fn every_message_of_many_cores_arrives_in_its_order() {
+    let (mut meshes, count) = (connect_cores(130), 3 * queue_len(130) as u64);
+    let (receiver, senders) = meshes.split_last_mut().unwrap();
+    for sender in &mut *senders {
+        (0..count).for_each(|number| sender.send(129, || Message::MoveBarrierReturned(number)));
+    }
+    let mut next = [0; 129];
+    while senders.iter().any(Mesh::has_outgoing) {
+        senders.iter_mut().for_each(|sender| sender.flush(drop));
+        assert!(!receiver.announce_wait());
+        while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
+            assert_eq!(std::mem::replace(&mut next[usize::from(core)], number + 1), number);
+        }
+    }
+    assert_eq!(next, [count; 129]);
+    assert!(receiver.announce_wait());
+}
