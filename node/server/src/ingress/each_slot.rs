@@ -11,7 +11,7 @@ use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
-use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, run_here_later, send_request};
+use crate::ingress::forward::{core_of_slot, header_of, run_here_later, send_request};
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::migration::MigrateArgs;
 
@@ -37,7 +37,7 @@ pub(super) fn send_parts(
     let owners =
         parts.keys().map(|slot| core_of_slot(&core.cluster, client, *slot)).collect::<Result<Vec<_>, _>>()?;
     let gather = PartialReply::new(ReplyMerge::AnyOk, parts.len());
-    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Gather(Box::new(gather)));
+    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
     for ((slot, words), owner) in parts.iter().zip(owners) {
         let header = Header {
             counts: false,

@@ -7,7 +7,7 @@ use std::mem;
 
 use base::Slot;
 use commands::table::{self, CommandRef, CrossCore, Merge, Run, ServerCommand};
-use commands::{Args, CommandResult};
+use commands::{Args, CommandResult, Error};
 use config::Config;
 use resp::{Reply, parse_integer};
 use runtime::clock::TscInstant;
@@ -24,7 +24,7 @@ use crate::connections::handlers::acl::is_log_reset;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
-use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request, send_to_all};
+use crate::ingress::forward::{core_of_slot, header_of, send_request, send_to_all};
 use crate::ingress::{answers, count_call, each_slot};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
@@ -138,7 +138,7 @@ fn gather_parts(
     };
     let siblings: Cores = (0..cores).filter(is_needed).collect();
     let gather = PartialReply::new(merge, 1 + siblings.len());
-    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Gather(Box::new(gather)));
+    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
     let header = header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq);
     siblings.into_iter().for_each(|sibling| send_request(core, &header, args, sibling));
     run_part(core, client, command, args, reply_seq);
@@ -146,16 +146,26 @@ fn gather_parts(
 
 /// Runs this core's part of a server command and stores the reply.
 fn run_part(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>, reply_seq: u32) {
-    let Run::Server(kind) = command.run else { unreachable!("only server commands have parts") };
+    let part = reply_of_part(core, client, command, args, (client.session(), reply_seq));
+    client.store_part(reply_seq, &part);
+}
+
+/// Like [`run_server_part`], but keeps the reply or the error apart from the other replies of the client.
+pub(super) fn reply_of_part(
+    core: &mut Core,
+    client: &mut Client,
+    command: CommandRef,
+    args: &Args<'_>,
+    place: (SessionId, u32),
+) -> Reply {
     let mut part = Reply::new(client.proto());
-    let mark = part.mark();
     mem::swap(client.reply_mut(), &mut part);
-    let outcome = run_server_part(core, client, kind, command, args, (client.session(), reply_seq));
+    let outcome = run_server_part(core, client, command, args, place);
     mem::swap(client.reply_mut(), &mut part);
     if let Err(error) = outcome {
-        core.telemetry.fail(&mut part, mark, &error);
+        core.telemetry.fail(&mut part, (0, 0), &error);
     }
-    client.store_part(reply_seq, &part);
+    part
 }
 
 /// Runs the handler of a server command as one part. `place` is the client's session and the number of its reply. A part
@@ -163,11 +173,11 @@ fn run_part(core: &mut Core, client: &mut Client, command: CommandRef, args: &Ar
 pub(super) fn run_server_part(
     core: &mut Core,
     client: &mut Client,
-    kind: ServerCommand,
     command: CommandRef,
     args: &Args<'_>,
     place: (SessionId, u32),
 ) -> CommandResult {
+    let Run::Server(kind) = command.run else { unreachable!("only server commands have parts") };
     run_call(core, &mut Call { client, kind, command, args, may_block: false, part: Some(place) })
 }
 
@@ -183,7 +193,7 @@ fn run_at_slot_owner(
     let number = number.and_then(|word| parse_integer(word)).and_then(|number| u16::try_from(number).ok());
     let core_index =
         number.and_then(Slot::new).and_then(|slot| core_of_slot(&core.cluster, client, slot).ok().flatten());
-    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Pending);
+    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
     match core_index {
         Some(core_index) => send_request(
             core,
@@ -195,6 +205,20 @@ fn run_at_slot_owner(
     }
 }
 
+/// The part of a report that the core of its client has.
+pub(super) fn begin_report(
+    core: &mut Core,
+    client: &Client,
+    command: ServerCommand,
+    args: &Args<'_>,
+) -> Result<CoreReport, Error> {
+    if command == ServerCommand::HotkeysStart {
+        start_tracking(core, args, true)?;
+    }
+    let request = ReportRequest { command, args, db: client.db(), client: Some(client), of_process: true };
+    CoreReport::collect(core, request)
+}
+
 /// Collects this core's part of a report and requests the parts of the siblings.
 fn collect_reports(
     core: &mut Core,
@@ -203,17 +227,11 @@ fn collect_reports(
     args: &Args<'_>,
 ) -> CommandResult {
     let Run::Server(kind) = command.run else { unreachable!("only server commands are reports") };
-    if kind == ServerCommand::HotkeysStart {
-        start_tracking(core, args, true)?;
-    }
-    let report = CoreReport::collect(
-        core,
-        ReportRequest { command: kind, args, db: client.db(), client: Some(client), of_process: true },
-    )?;
+    let report = begin_report(core, client, kind, args)?;
     let words = (0..args.len()).map(|i| args.to_bytes(i)).collect();
     let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
-    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Report(Box::new(pending)));
+    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Report(Box::new(pending)));
     send_to_all(core, &header_of(&core.tracking, client, Kind::Report, command, Slot::ZERO, reply_seq), args);
     Ok(())
 }

@@ -7,7 +7,6 @@ use commands::table::{CommandRef, Run};
 use commands::{Args, CommandResult, Error, table};
 
 use crate::blocking::is_restore;
-use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
@@ -65,7 +64,7 @@ pub fn forward(
     } else {
         client.count_commands(1)
     }
-    let reply_seq = reserve_reply(&mut core.clients, client, ReplyEntry::Pending);
+    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
     let header = Header {
         is_confined: confined.is_some(),
@@ -136,12 +135,6 @@ pub fn forget_remote(core: &mut Core, client: &Client, core_index: u16) {
     );
 }
 
-/// Reserves the position of a reply, and returns its number.
-#[inline]
-pub(super) fn reserve_reply(clients: &mut Clients, client: &mut Client, entry: ReplyEntry) -> u32 {
-    clients.reserve_reply(client, entry)
-}
-
 /// Sends a request, and counts it.
 #[inline]
 pub(super) fn send_request(core: &mut Core, header: &Header, args: &Args<'_>, core_index: u16) {
@@ -182,12 +175,6 @@ pub(super) fn header_of(
         no_touch: client.is_no_touch(),
         hops: 0,
     }
-}
-
-/// The core that serves `slot`, as far as this one, number `own`, knows.
-#[inline]
-pub(super) fn owner_of(cluster: &Cluster, own: u16, slot: Slot) -> Option<u16> {
-    route::serving_core(cluster, own, slot)
 }
 
 /// The sibling that has the keys of `slot`, or `None` for this core. Fails with a redirection if no core has them.

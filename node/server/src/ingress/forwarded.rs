@@ -25,11 +25,11 @@ use crate::ingress::{answers, count_script_call, deferred};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
-use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
+use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::scripts::{Caller, with_internal_client};
 use crate::writes::watch_key;
-use crate::{prefetch, scripts, tracking};
+use crate::{scripts, tracking};
 
 /// How often a command may be forwarded. The limit breaks a loop between two cores that each take the other for the
 /// owner.
@@ -107,14 +107,9 @@ pub fn run_large_request(core: &mut Core, header: &Header, buffers: Vec<Vec<u8>>
 /// Prefetches the memory that the next commands need. Returns how many bytes of `frames` are not covered.
 fn prefetch_frames(core: &Core, frames: &[u8]) -> usize {
     let mut rest = frames;
-    let mut batch = PrefetchBatch::default();
     let next = || (!rest.is_empty()).then(|| frame::skip_request(&mut rest));
-    for (slot, key) in iter::from_fn(next).take(REQUESTS) {
-        if let Some(key) = key {
-            prefetch::prefetch_slot_of(&core.cluster, &core.data, &mut batch, PrefetchKey::of_key(slot, key));
-        }
-    }
-    prefetch::prefetch_entries(&core.data, &batch);
+    let keys = iter::from_fn(next).take(REQUESTS).filter_map(|(slot, key)| Some((slot, key?)));
+    prefetch_keys(&core.cluster, &core.data, keys);
     rest.len()
 }
 
@@ -323,8 +318,8 @@ fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Repl
             }
             outcome
         }
-        Run::Server(kind) => with_internal_client(core, reply, context, |core, client| {
-            run_server_part(core, client, kind, command, args, (session, header.reply_seq))
+        Run::Server(_) => with_internal_client(core, reply, context, |core, client| {
+            run_server_part(core, client, command, args, (session, header.reply_seq))
         }),
         _ => core.run_data(reply, command, args, Some(header.slot), context),
     }

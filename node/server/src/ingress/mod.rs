@@ -3,7 +3,7 @@
 //! What a command does here stands in its row of the command table (`commands::table::CrossCore`).
 //!
 //! - `request`: chooses the way of a request, and keeps it behind the earlier ones of its client.
-//! - `forward`, `multi`: send a command, or a key to watch, to the sibling that owns the slot.
+//! - `forward`, `watch`: send a command, or a key to watch, to the sibling that owns the slot.
 //! - `forwarded`: runs what siblings have sent.
 //! - `answers`, `deferred`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
 //! - `fan_out`: runs a command about the server on all cores, and merges the replies.
@@ -26,12 +26,12 @@ mod forward;
 mod forwarded;
 pub mod import;
 pub mod lent_replies;
-mod multi;
 mod queued;
 mod request;
 mod slot_scripts;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 pub use answers::{answer, end_wait, take_replies};
 use bytes::Bytes;
@@ -45,12 +45,12 @@ pub use deferred::send_deferred;
 pub use fan_out::on_report;
 pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
-pub use multi::watch_on_process;
 pub use queued::{run_pieces, submit_pipelines};
 pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;
 use runtime::clock::TscInstant;
 pub use slot_scripts::{finish_script, request_confirmations};
+pub use watch::watch_on_process;
 
 use crate::client::Clients;
 use crate::client::connection::Client;

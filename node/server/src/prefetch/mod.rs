@@ -8,7 +8,7 @@ mod batch;
 
 use std::iter;
 
-use base::key_slot;
+use base::{Slot, key_slot};
 use cluster::Cluster;
 use resp::Limits;
 use smallvec::SmallVec;
@@ -20,9 +20,15 @@ pub use crate::prefetch::batch::{PrefetchBatch, PrefetchKey, REQUESTS};
 /// Prefetches for the first request in each of these receive buffers. This is a guess: an incomplete request, or
 /// one whose key is not its first argument, loads nothing useful but costs little.
 pub fn prefetch_received<'a>(cluster: &Cluster, data: &Data, received: impl Iterator<Item = &'a [u8]>) {
+    prefetch_keys(cluster, data, received.filter_map(resp::peek_key).map(|key| (key_slot(key), key)));
+}
+
+/// Prefetches these keys, whose slots are known.
+#[inline]
+pub fn prefetch_keys<'a>(cluster: &Cluster, data: &Data, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
     let mut batch = PrefetchBatch::default();
-    for key in received.filter_map(resp::peek_key) {
-        prefetch_slot_of(cluster, data, &mut batch, PrefetchKey::of_key(key_slot(key), key));
+    for (slot, key) in keys {
+        prefetch_slot_of(cluster, data, &mut batch, PrefetchKey::of_key(slot, key));
     }
     prefetch_entries(data, &batch);
 }

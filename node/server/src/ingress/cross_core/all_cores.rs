@@ -1,12 +1,9 @@
 //! Commands of a cross-core transaction that run on all cores: those on whole databases, and those about the server.
 
-use std::mem;
-
 use commands::table::{self, CommandRef, Merge, ServerCommand};
 use commands::{Args, CommandResult};
 use resp::Reply;
 
-use crate::admin::hotkeys::start_tracking;
 use crate::admin::report::{CoreReport, ReportRequest};
 use crate::client::call::Call;
 use crate::client::connection::Client;
@@ -20,7 +17,7 @@ use crate::exec::server_commands::run_call;
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::locate::is_read_only_replica;
-use crate::ingress::fan_out::{Plan, plan_of, reply_merge, run_server_part};
+use crate::ingress::fan_out::{Plan, begin_report, plan_of, reply_merge, reply_of_part, run_server_part};
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::with_internal_client;
 use crate::{migration, pubsub};
@@ -100,18 +97,14 @@ fn report_of_all_cores(
     command: ServerCommand,
     args: &Args<'_>,
 ) -> CommandResult {
-    if command == ServerCommand::HotkeysStart {
-        start_tracking(core, args, true)?;
-    }
+    let mut report = begin_report(core, client, command, args)?;
     let (db, words): (_, &[&[u8]]) = (client.db(), args);
-    let collect = |core: &Core, client: Option<&Client>| {
-        CoreReport::collect(
-            core,
-            ReportRequest { command, args: &Args::new(words), db, client, of_process: true },
-        )
-    };
-    let mut report = collect(core, Some(client))?;
-    let parts = core.on_cores(&core.sibling_cores(), |core| Parcel::new(|| collect(core, None)));
+    let parts = core.on_cores(&core.sibling_cores(), |core| {
+        let (args, client) = (&Args::new(words), None);
+        Parcel::new(|| {
+            CoreReport::collect(core, ReportRequest { command, args, db, client, of_process: true })
+        })
+    });
     parts.into_iter().flat_map(Parcel::open).for_each(|part| report.merge(part));
     report.write(core, command, args, client.reply_mut())
 }
@@ -126,7 +119,7 @@ fn run_parts(
 ) {
     let Request { command, words, proto, context } = request;
     let run = |core: &mut Core, client: &mut Client| {
-        run_server_part(core, client, kind, command, &Args::new(words), (context.session, 0))
+        run_server_part(core, client, command, &Args::new(words), (context.session, 0))
     };
     let (own, mut cores) = (core.env.index(), core.claimed_cores());
     if kind == ServerCommand::Publish {
@@ -140,11 +133,8 @@ fn run_parts(
     } else {
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);
-        let earlier = mem::replace(client.reply_mut(), Reply::new(proto));
-        if let Err(error) = run(core, client) {
-            core.telemetry.fail(client.reply_mut(), (0, 0), &error);
-        }
-        merged = whole.add(&to_bytes(&mem::replace(client.reply_mut(), earlier)), proto);
+        let part = reply_of_part(core, client, command, &Args::new(words), (context.session, 0));
+        merged = whole.add(&to_bytes(&part), proto);
     }
     let parts = core.on_cores(&cores, |core| {
         let mut reply = Reply::new(proto);

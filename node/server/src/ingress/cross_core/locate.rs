@@ -23,7 +23,6 @@ use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
 use crate::mesh::sized_message::Parcel;
 use crate::migration;
-use crate::migration::Migration;
 use crate::process::env::Env;
 use crate::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::storage::LOADING;
@@ -44,12 +43,7 @@ struct Question {
     is_unmoved: bool,
 }
 
-/// The sibling that this core takes for the owner of `slot`.
-pub fn serving_sibling(cluster: &Cluster, slot: Slot) -> Option<u16> {
-    cluster.serving_sibling(slot)
-}
-
-/// The same, or this core.
+/// The core that this one takes for the owner of `slot`.
 #[inline]
 pub fn owner_of(core: &Core, slot: Slot) -> Option<u16> {
     route::serving_core(&core.cluster, core.env.index(), slot)
@@ -65,12 +59,6 @@ pub fn is_read_only_replica(core: &Core) -> bool {
     core.cluster.myself().is_replica()
         && (core.env.config().replication.replica_read_only || core.cluster.config().synchronous)
         && !core.scripting.outlives_master()
-}
-
-/// Whether keys of `slot` are being sent away.
-#[inline]
-pub fn is_migrating(migration: &Migration, slot: Slot) -> bool {
-    migration.holds_writes_in(slot)
 }
 
 /// Whether the cluster is up, and no pause or migration holds commands back.
@@ -309,7 +297,7 @@ pub(super) fn confirmed_slot(core: &Core, command: CommandRef, args: &Args<'_>) 
 pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
     let new = slots.iter().filter(|slot| confirmed_owner(core, **slot).is_none());
     let guesses: SmallVec<[(Slot, u16); 12]> =
-        new.map(|slot| (*slot, serving_sibling(&core.cluster, *slot).unwrap_or(core.env.index()))).collect();
+        new.map(|slot| (*slot, core.cluster.serving_sibling(*slot).unwrap_or(core.env.index()))).collect();
 
     let (own, cores) = (core.env.index(), distinct(guesses.iter().map(|(_, core)| *core)));
     if cores.is_empty() || !core.reach(&cores) {
@@ -378,7 +366,7 @@ fn next_hop(
     let next = route_key(core, question, key, asking)?;
     if next.is_none() {
         // Reads wait too: the new owner may already take writes.
-        obstacle(core, question, is_migrating(&core.migration, key_slot(key)))?;
+        obstacle(core, question, core.migration.holds_writes_in(key_slot(key)))?;
     }
     Ok(next)
 }

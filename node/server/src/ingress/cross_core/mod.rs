@@ -28,7 +28,7 @@ use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
 pub use copies::has_copies;
 pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, keys_of, slot_of};
-pub use locate::{admit_across_cores, holds_nothing_back, owner_of, serves_settled, serving_sibling};
+pub use locate::{admit_across_cores, holds_nothing_back, owner_of, serves_settled};
 pub(super) use locate::{confirm_owners, counts_moving_keys};
 pub use whole::check_script_write;
 

@@ -13,14 +13,13 @@ use resp::Reply;
 
 use crate::coordinator::Cores;
 use crate::core::Core;
-use crate::ingress::cross_core::{serves_settled, serving_sibling};
+use crate::ingress::cross_core::serves_settled;
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
-use crate::prefetch;
-use crate::prefetch::{PrefetchBatch, PrefetchKey, REQUESTS};
+use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::replication::{Ended, is_not_understood};
 use crate::writes::with_expired_keys;
 
@@ -39,7 +38,7 @@ fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
         // MONITOR shows the commands in the order of the stream.
         () if is_monitored => None,
         () if serves_settled(&core.cluster, slot) => Some(own),
-        () => serving_sibling(&core.cluster, slot),
+        () => core.cluster.serving_sibling(slot),
     };
     Router { settings: core.data.settings(), cores: core.env.process().core_count(), owner }
 }
@@ -129,10 +128,8 @@ fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<E
         for (piece, range) in round {
             for next in piece.indexes(own, range).chunks(REQUESTS) {
                 let commands = || next.iter().map(|index| piece.command(*index, stream));
-                prefetch_commands(
-                    core,
-                    commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1))),
-                );
+                let keys = commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1)));
+                prefetch_keys(&core.cluster, &core.data, keys);
                 for (command, db, words) in commands() {
                     let (words, context) = (Words::from_iter(words), imported_context(core, db));
                     let outcome =
@@ -153,14 +150,4 @@ fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> 
     let (command, mut db, words) = piece.command(index, stream);
     let words = Words::from_iter(words);
     run_imported(core, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
-}
-
-/// Loads the memory of the keys of these commands into the CPU cache.
-#[inline]
-fn prefetch_commands<'a>(core: &Core, keys: impl Iterator<Item = (Slot, &'a [u8])>) {
-    let mut batch = PrefetchBatch::default();
-    keys.for_each(|(slot, key)| {
-        prefetch::prefetch_slot_of(&core.cluster, &core.data, &mut batch, PrefetchKey::of_key(slot, key))
-    });
-    prefetch::prefetch_entries(&core.data, &batch);
 }

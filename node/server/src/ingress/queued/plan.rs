@@ -9,8 +9,8 @@ use crate::client::connection::Client;
 use crate::client::pause::MAY_WRITE;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::ingress::cross_core::{SplitCommand, keys_of};
-use crate::ingress::forward::{header_of, owner_of};
+use crate::ingress::cross_core::{SplitCommand, keys_of, owner_of};
+use crate::ingress::forward::header_of;
 use crate::ingress::queued::{is_message, is_sharded, may_fill};
 use crate::ingress::request::only_slot;
 use crate::mesh::frame::{self, Header, Kind};
@@ -47,7 +47,7 @@ impl Plan {
     pub(super) fn of_transaction(core: &Core, client: &Client) -> Option<Plan> {
         let transaction = client.transaction().filter(|one| !one.watches_here())?;
         let (slot, watched) = (only_slot(transaction), transaction.watched_siblings());
-        let owner = slot.and_then(|slot| owner_of(&core.cluster, client.session().core, slot));
+        let owner = slot.and_then(|slot| owner_of(core, slot));
         if watched.iter().any(|core| Some(*core) != owner) {
             return None;
         }
@@ -94,7 +94,7 @@ impl Plan {
         }
         let (mut owners, may_fill) = (Cores::new(), may_fill(command));
         for slot in keys_of(command, args).into_iter().map(key_slot) {
-            let core_index = owner_of(&core.cluster, header.session.core, slot)?;
+            let core_index = owner_of(core, slot)?;
             owners.push(core_index);
             self.all.slots.push(SlotUse { core: core_index, slot, may_fill });
         }
@@ -119,7 +119,7 @@ impl Plan {
     /// Adds a message for the cores with subscribers. One core counts and logs it, if possible one that logs anyway.
     fn add_message(&mut self, core: &Core, header: &Header, args: &Args<'_>) -> Option<()> {
         let publisher = match is_sharded(header.command()) {
-            true => owner_of(&core.cluster, header.session.core, key_slot(args[1]))?,
+            true => owner_of(core, key_slot(args[1]))?,
             false => self.all.slots.first().map_or(header.session.core, |used| used.core),
         };
         let cores = distinct(core.shared.subscribers(args[1]).chain([publisher]));

@@ -8,7 +8,7 @@ use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
-use crate::ingress::forward::{core_of_slot, header_of, reserve_reply, send_request};
+use crate::ingress::forward::{core_of_slot, header_of, send_request};
 use crate::mesh::frame::Kind;
 use crate::writes::watch_key;
 
@@ -26,11 +26,9 @@ pub fn watch_on_process(
             client.reply_mut().ok();
             0
         }
-        parts => reserve_reply(
-            &mut core.clients,
-            client,
-            ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts))),
-        ),
+        parts => core
+            .clients
+            .reserve_reply(client, ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts)))),
     };
     for (key, owner) in args[1..].iter().zip(owners) {
         let Some(core_index) = owner else {
