@@ -90,3 +90,24 @@ fn a_first_start_shares_out_the_files_of_a_standalone_server() {
         assert_same(&source, &server);
     }
 }
+
+#[test]
+fn an_import_drops_the_open_transaction_at_the_end_and_stops_at_damage() {
+    let mut server = Server::start(2, &["--appendonly", "yes"]);
+    server.process.kill();
+    let folder = server.process.folder.clone();
+    (0..2)
+        .for_each(|core| fs::remove_dir_all(folder.join((server.process.port + core).to_string())).unwrap());
+    let mut import = |lines: &[&str], end: &str, options: &[&str]| {
+        let mut bytes = Vec::new();
+        lines.iter().for_each(|line| resp::write_command(&mut bytes, Vec::from_iter(line.split(' ')).iter()));
+        fs::write(folder.join("appendonly.aof"), [&bytes, end.as_bytes()].concat()).unwrap();
+        server.process.restart(options)
+    };
+    let open = ["MSET a 1 b 2", "RENAME b d", "MULTI", "INCR a"];
+    assert!(import(&["SET c 1", "LPUSH c 1"], "", &[]).unwrap_err().contains("LPUSH fails here"));
+    assert!(import(&["SET c 1"], "junk", &[]).unwrap_err().contains("no command"));
+    assert!(import(&open, "", &["--aof-load-truncated", "no"]).unwrap_err().contains("ends in the middle"));
+    import(&open, "*1\r\n$4\r\nEX", &[]).unwrap();
+    expect(&mut server.client(), "MGET a b c d", "*[1, null, null, 2]");
+}

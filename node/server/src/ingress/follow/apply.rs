@@ -16,7 +16,9 @@ use crate::core::Core;
 use crate::ingress::cross_core::serves_settled;
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
-use crate::ingress::import::{check_reply, describe_failure, imported_context, run_imported, takes_writes};
+use crate::ingress::follow::run::{
+    check_reply, describe_failure, imported_context, run_imported, takes_writes,
+};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch::{REQUESTS, prefetch_keys};
@@ -24,11 +26,23 @@ use crate::replication::{Ended, is_not_understood};
 use crate::writes::with_expired_keys;
 
 /// A command that ran on the master has failed here.
-fn failed(row: CommandRef, name: &[u8], error: &Error) -> Ended {
-    let why = describe_failure(name, error);
-    match is_not_understood(row, error) {
-        true => Ended::Unusable(why),
-        false => Ended::Broken(format!("== CRITICAL == {why}, so a full synchronization follows")),
+#[derive(Clone)]
+pub struct Failure {
+    /// As part of a sentence.
+    pub why: String,
+    is_not_understood: bool,
+}
+
+fn failed(row: CommandRef, name: &[u8], error: &Error) -> Failure {
+    Failure { why: describe_failure(name, error), is_not_understood: is_not_understood(row, error) }
+}
+
+impl From<Failure> for Ended {
+    fn from(Failure { why, is_not_understood }: Failure) -> Ended {
+        match is_not_understood {
+            true => Ended::Unusable(why),
+            false => Ended::Broken(format!("== CRITICAL == {why}, so a full synchronization follows")),
+        }
     }
 }
 
@@ -44,7 +58,7 @@ fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
 }
 
 /// Adds the `bytes` of one read to `commands`, and parses them: on several cores if they are many.
-pub(super) fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
+pub fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
     let (ranges, mut pieces) = (commands.push(bytes, &router(core)), Vec::new());
     if !ranges.is_empty() && core.begin_cross_core(true).is_ok() {
         probe::mark(Mark::ReplicaParsesOnSeveralCores);
@@ -65,7 +79,7 @@ pub(super) fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
 
 /// Within a cross-core transaction: runs the complete commands. Returns `None`, and runs none, if a core takes no writes
 /// now. After a failure the other commands still run.
-pub(super) fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Ended>> {
+pub fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Failure>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
     let are_sorted = confirm_owners(core, &parts, stream)?;
     // The acknowledgement waits for the AOFs as a reply of this core would.
@@ -122,7 +136,7 @@ fn confirm_owners(core: &mut Core, parts: &[Part<'_>], stream: &[u8]) -> Option<
     (!core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
 }
 
-fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<Ended> {
+fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<Failure> {
     let failures = core.on_cores(&owners(core, round), |core| {
         let (own, mut reply, mut failure) = (Some(core.env.index()), Reply::default(), None);
         for (piece, range) in round {
@@ -146,8 +160,8 @@ fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<E
     failures.into_iter().map(Parcel::open).fold(None, Option::or)
 }
 
-fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Ended> {
-    let (command, mut db, words) = piece.command(index, stream);
+fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Failure> {
+    let (command, db, words) = piece.command(index, stream);
     let words = Words::from_iter(words);
-    run_imported(core, &Args::new(&words), &mut db).map_err(|error| failed(command.row, words[0], &error))
+    run_imported(core, &Args::new(&words), db).map_err(|error| failed(command.row, words[0], &error))
 }

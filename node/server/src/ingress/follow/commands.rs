@@ -24,7 +24,7 @@ pub(super) type Part<'a> = (&'a Piece, Range<usize>);
 
 /// The bytes, and the commands that were found in them.
 #[derive(Default)]
-pub(super) struct Commands {
+pub struct Commands {
     bytes: Vec<u8>,
     pieces: Vec<Piece>,
     /// How many of the bytes these cover, and which database is selected there.
@@ -36,16 +36,16 @@ pub(super) struct Commands {
     open_transaction: Option<(usize, Place)>,
     pub(super) asks_for_ack: bool,
     /// What is wrong with the next bytes. What comes before them can still be applied.
-    pub(super) error: Option<String>,
+    pub error: Option<String>,
 }
 
 impl Commands {
     /// For a stream in which `db` is selected.
-    pub(super) fn new(db: DbIndex) -> Commands {
+    pub fn new(db: DbIndex) -> Commands {
         Commands { db, ..Commands::default() }
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
@@ -122,7 +122,7 @@ impl Commands {
     }
 
     /// The part of the stream that has them, and the database that is selected behind it.
-    pub(super) fn complete_bytes(&self) -> (&[u8], DbIndex) {
+    pub fn complete_bytes(&self) -> (&[u8], DbIndex) {
         match self.open_transaction {
             Some((index, place)) => {
                 (&self.bytes[..place.bytes], place.db.unwrap_or(self.pieces[index].first_db))
@@ -132,7 +132,7 @@ impl Commands {
     }
 
     /// Removes the commands that were applied. The rest is parsed again with the next bytes.
-    pub(super) fn remove_complete(&mut self) {
+    pub fn remove_complete(&mut self) {
         let (bytes, db) = self.complete_bytes();
         self.bytes.drain(..bytes.len());
         self.pieces.clear();
@@ -203,6 +203,16 @@ mod tests {
             }
             assert!(seen == wanted && commands.bytes().is_empty(), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn an_open_transaction_stays_in_the_bytes_until_it_is_given_out_whole() {
+        let (mut commands, lines) =
+            (Commands::new(0), ["SET a 1", "MULTI", "INCR a", "EXEC"].map(str::to_owned));
+        assert_eq!(receive(&mut commands, &stream(&lines[..3]), 1), ["0 SET a 1"]);
+        assert_eq!(commands.bytes(), stream(&lines[1..3]));
+        assert_eq!(receive(&mut commands, &stream(&lines[3..]), 1), ["0 INCR a"]);
+        assert!(commands.bytes().is_empty());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use commands::Origin;
 
 use crate::core::Core;
-use crate::ingress::import::takes_writes;
+use crate::ingress::follow::run::takes_writes;
 use crate::mesh::sized_message::Parcel;
 use crate::replication::Ended;
 use crate::replication::process::is_whole;

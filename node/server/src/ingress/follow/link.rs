@@ -120,7 +120,8 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
         if let (bytes @ [_, ..], db) = commands.complete_bytes() {
-            change_keys(task, |core| apply(core, &commands), |shared| shared.relay(bytes, db)).await?;
+            let run = |core: &mut Core| Some(apply(core, &commands)?.map_err(Ended::from));
+            change_keys(task, run, |shared| shared.relay(bytes, db)).await?;
             commands.remove_complete();
         }
         commands.error.take().map_or(Ok(()), |why| Err(Ended::Unusable(why)))?;

@@ -5,6 +5,7 @@
 //!
 //! - `link`: a task on one core that has the connection.
 //! - `commands`, `piece`: split the master's stream into commands. `apply` runs them. Both use all cores at once.
+//! - `run`: what they need for a single command.
 //! - `install`: replaces the keys of all cores by those of a snapshot.
 //! - `failover`: FAILOVER, with which a master becomes a replica of its replica.
 
@@ -14,20 +15,25 @@ mod failover;
 mod install;
 mod link;
 mod piece;
+mod run;
 
 use std::cell::RefCell;
 use std::convert::Infallible;
+use std::time::Duration;
 
 use ::commands::{CommandResult, Error};
-
+pub(super) use apply::{apply, parse};
+pub(super) use commands::Commands;
 pub use failover::fail_over;
 use runtime::executor;
 use runtime::log::notice;
 
 use crate::core::Core;
-use crate::ingress::import::RETRY;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
 use crate::{blocking, replication};
+
+/// How long to wait for a core that takes no writes now.
+const RETRY: Duration = Duration::from_millis(10);
 
 const ROLE_CHANGED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",

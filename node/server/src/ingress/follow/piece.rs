@@ -10,7 +10,7 @@ use commands::table::{CommandRef, Condition, CrossCore, Run, ServerCommand, Spli
 use commands::{Args, Error, Origin, Settings};
 use store::DbIndex;
 
-use crate::ingress::import::{describe_failure, resolve_imported};
+use crate::ingress::follow::run::{describe_failure, resolve_imported};
 use crate::mesh::frame::Words;
 use crate::propagation::batch::is_empty_hdel;
 use crate::route::{self, KeySlots};

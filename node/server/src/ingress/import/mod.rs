@@ -1,126 +1,142 @@
-//! Takes over the data of a standalone server from its files, at a first start (`files`).
+//! Shares the files of a standalone server out to the cores, at their first start. The files are only read.
 //!
-//! The data become commands (`feed`), which run as cross-core transactions. So each key reaches the core that owns it,
-//! and from there that core's files and replicas.
+//! They are applied like the stream of a master (`follow`), for which a `snapshot` becomes commands. So each key reaches the
+//! core that owns it, and from there that core's files and replicas.
 
-mod feed;
-mod files;
+mod snapshot;
 
 use std::cell::RefCell;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
-use base::{Slot, key_slot};
-use commands::table::{CommandRef, Run, ServerCommand};
-use commands::{Args, Error, ExpiredKeys, Origin};
-pub use files::import_files;
-
-use rdb::load::Loader;
-use resp::Reply;
+use config::{Config, reason};
+use recovery::DataFiles;
 use runtime::executor;
-use store::DbIndex;
+use runtime::log::{notice, warning};
 
-use crate::client::exec_context::ExecContext;
-use crate::client::reply_queue::to_bytes;
 use crate::core::Core;
-use crate::ingress::cross_core::{confirm_owners, holds_nothing_back};
-use crate::ingress::import::feed::{Command, Feed};
-use crate::mesh::frame::Words;
-use crate::scripts::with_internal_client;
-use crate::writes::with_expired_keys;
+use crate::ingress::follow::{self, Commands};
+use crate::ingress::import::snapshot::Snapshot;
+use crate::process::folders::folder;
+use crate::storage::aof::files::Folder;
+use crate::storage::{Scope, read_whole, save_despite_running};
 
-/// How long to wait for a core that takes no writes now.
-pub(super) const RETRY: Duration = Duration::from_millis(10);
+const TRUNCATED: &str = "it ends in the middle";
 
-/// A reader of snapshots that checks them as the configuration says.
-fn snapshot_loader(core: &Core) -> Loader {
-    Loader::new(core.env.config().persistence.rdbchecksum, core.data.settings().restore_checks.versions)
+/// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
+///
+/// # Errors
+/// One sentence for the log.
+pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
+    let (files, mut commands) = (files_to_import(core.borrow().env.config())?, Commands::new(0));
+    // An earlier import may have been interrupted.
+    let mut flush = Vec::new();
+    resp::write_command(&mut flush, ["FLUSHALL"].iter());
+    resp::write_command(&mut flush, ["FUNCTION", "FLUSH"].iter());
+    follow::parse(&mut core.borrow_mut(), &mut commands, &flush);
+    let may_truncate = core.borrow().env.config().persistence.aof_load_truncated;
+    for path in &files {
+        let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
+        read_file(core, path, &mut commands).await.map_err(|why| failure(&why))?;
+        if !commands.bytes().is_empty() {
+            if !may_truncate || files.last() != Some(path) {
+                return Err(failure(TRUNCATED));
+            }
+            warning!("{} ends with an incomplete command or transaction, which was skipped", path.display());
+        }
+        notice!(
+            "Imported {}. It will not be read again, because each core now has its own files.",
+            path.display()
+        );
+    }
+    warn_of_others(core.borrow().env.config(), &files);
+    finish_import(&mut core.borrow_mut())
 }
 
-/// Runs the complete commands of `feed`.
+/// The append-only files or the dump: of the two, what a single server with this configuration would load.
+fn files_to_import(config: &Config) -> Result<Vec<PathBuf>, String> {
+    let (dir, names) = (Path::new(&config.general.dir), &config.persistence);
+    let dump = dir.join(&names.dbfilename);
+    if dump.exists() && !names.appendonly {
+        return Ok(vec![dump]);
+    }
+    let folder = Folder::new(dir, &names.appenddirname, &names.appendfilename);
+    let log: Vec<PathBuf> = folder.load_manifest()?.files().map(|file| folder.path(&file.name)).collect();
+    let single = [folder.old_file(), dump].into_iter().find(|path| path.exists());
+    Ok(if log.is_empty() { single.into_iter().collect() } else { log })
+}
+
+fn warn_of_others(config: &Config, imported: &[PathBuf]) {
+    for path in DataFiles::of(config, Path::new(&config.general.dir)).present() {
+        if !imported.iter().any(|file| file.starts_with(path)) {
+            warning!(
+                "{} was not imported: appendonly selects either the RDB file or the append-only file",
+                path.display()
+            );
+        }
+    }
+}
+
+/// Applies a snapshot, if the file begins with one, and then its commands. An incomplete rest stays in `commands`.
+async fn read_file(core: &RefCell<Core>, path: &Path, commands: &mut Commands) -> Result<(), String> {
+    let (mut file, _) = read_whole(&core.borrow().env, path).map_err(|e| reason(&e))?;
+    let mut part = Vec::new();
+    file.read(&mut part).await.map_err(|e| reason(&e))?;
+    let has_snapshot =
+        rdb::load::begins_file(&part) || path.ends_with(&core.borrow().env.config().persistence.dbfilename);
+    let mut snapshot = has_snapshot.then(|| Snapshot::new(&core.borrow()));
+    loop {
+        match &mut snapshot {
+            Some(snapshot) => {
+                snapshot.feed(&part);
+                let mut next = || snapshot.next_commands(&core.borrow().data.settings().limits);
+                while let Some(bytes) = next()? {
+                    apply(core, commands, bytes).await?;
+                }
+            }
+            None => apply(core, commands, &part).await?,
+        }
+        snapshot.take_if(|snapshot| snapshot.is_complete());
+        file.read(&mut part).await.map_err(|e| reason(&e))?;
+        if part.is_empty() {
+            return if snapshot.is_none() { Ok(()) } else { Err(TRUNCATED.to_owned()) };
+        }
+    }
+}
+
+/// Adds `bytes` to `commands`, and runs those that are complete.
 ///
 /// # Errors
 /// Why the data cannot be taken, as part of a sentence.
-async fn apply(core: &RefCell<Core>, feed: &mut Feed) -> Result<(), String> {
-    loop {
-        let commands = feed.next_commands(&core.borrow().data.settings().limits)?;
-        if commands.is_empty() {
-            return Ok(());
-        }
-        while !try_import(&mut core.borrow_mut(), &commands, &mut feed.db)? {
-            executor::sleep(RETRY).await;
-        }
-        executor::yield_now().await;
+async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: impl AsRef<[u8]>) -> Result<(), String> {
+    follow::parse(&mut core.borrow_mut(), commands, bytes.as_ref());
+    // A large key would be in memory once more.
+    drop(bytes);
+    if let ([_, ..], _) = commands.complete_bytes() {
+        follow::with_cores(core, |core| follow::apply(core, commands))
+            .await
+            .map_err(|failure| failure.why)?;
+        commands.remove_complete();
     }
+    executor::yield_now().await;
+    commands.error.take().map_or(Ok(()), Err)
 }
 
-/// Runs `commands` as one cross-core transaction. Returns false, and runs none, if a core takes no writes now.
-fn try_import(core: &mut Core, commands: &[Command], db: &mut DbIndex) -> Result<bool, String> {
-    if core.begin_cross_core(true).is_err() {
-        return Ok(false);
-    }
-    let is_ready = !core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false);
-    let outcome = with_expired_keys(core, ExpiredKeys::Keep, |core| {
-        if !is_ready {
-            return Ok(false);
-        }
-        let slots: Vec<Slot> = commands.iter().filter_map(|words| Some(key_slot(words.get(1)?))).collect();
-        confirm_owners(core, &slots);
-        core.begin_batch();
-        let outcome = commands.iter().try_for_each(|command| {
-            let words: Words<'_> = command.iter().map(Vec::as_slice).collect();
-            run_imported(core, &Args::new(&words), db).map_err(|error| describe_failure(words[0], &error))
-        });
-        core.end_batch();
-        outcome.map(|()| true)
+fn finish_import(core: &mut Core) -> Result<(), String> {
+    core.begin_cross_core(true).map_err(|error| error.to_string())?;
+    let has_errors = core.on_cores(&core.all_cores(), |core| {
+        core.loading.end();
+        core.aof.finish();
+        core.aof.has_error()
     });
+    let is_logged = core.env.config().persistence.appendonly;
+    if has_errors.contains(&true) || !is_logged && save_despite_running(core, Scope::Process).is_err() {
+        return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
+    }
+    // If the mark came back after a power failure, the next start would drop all that was written since.
+    let first = folder(core.env.config(), &core.env.process().cores()[0]);
+    DataFiles::of(core.env.config(), &first)
+        .set_unfinished(None)
+        .map_err(|e| format!("{}/unfinished cannot be removed: {}. Exiting.", first.display(), reason(&e)))?;
     core.end_cross_core(true);
-    outcome
-}
-
-/// Whether no pause, migration or script keeps this core from running the commands of another server now.
-pub(super) fn takes_writes(core: &Core) -> bool {
-    holds_nothing_back(core) && !core.scripting.is_busy()
-}
-
-/// Says that the command with this `name` has failed, as part of a sentence.
-pub(super) fn describe_failure(name: &[u8], error: &Error) -> String {
-    let hint = if name.eq_ignore_ascii_case(b"select") { "; see the directive databases" } else { "" };
-    format!("{} fails here{hint} ({error})", name[..name.len().min(64)].escape_ascii())
-}
-
-/// The row for a command of another server; `None` if it only frames or serves the stream.
-pub(super) fn resolve_imported(args: &Args<'_>) -> Result<Option<CommandRef>, Error> {
-    use ServerCommand::{Exec, Multi, Ping, Replconf};
-    let command = CommandRef::resolve_trusted(args)?;
-    if command.is_script() {
-        return Err(Error::new(
-            "ERR the source must pass on the effects of scripts: lua-replicate-commands yes",
-        ));
-    }
-    Ok((!matches!(command.run, Run::Server(Multi | Exec | Ping | Replconf))).then_some(command))
-}
-
-/// The context of such a command.
-pub(super) fn imported_context(core: &Core, db: DbIndex) -> ExecContext {
-    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(core.env.index(), db) }
-}
-
-/// Fails if `reply` is an error.
-pub(super) fn check_reply(reply: &Reply) -> Result<(), Error> {
-    match reply.segments().next().filter(|first| first.bytes().starts_with(b"-")) {
-        Some(_) => {
-            Err(Error::text(String::from_utf8_lossy(to_bytes(reply)[1..].trim_ascii_end()).into_owned()))
-        }
-        None => Ok(()),
-    }
-}
-
-/// Within a cross-core transaction: runs a command of another server on whichever cores have its keys.
-pub(super) fn run_imported(core: &mut Core, args: &Args<'_>, db: &mut DbIndex) -> Result<(), Error> {
-    let Some(command) = resolve_imported(args)? else { return Ok(()) };
-    let (context, mut reply) = (imported_context(core, *db), Reply::default());
-    with_internal_client(core, &mut reply, context, |core, client| {
-        core.call_once(client, command, args, None, context).map(|()| *db = client.db())
-    })?;
-    check_reply(&reply)
+    Ok(())
 }
