@@ -11,6 +11,7 @@ use commands::Args;
 use commands::Block;
 use commands::table::{CommandRef, Group};
 use resp::Proto;
+use store::hash::Seeded;
 use store::types::Stream;
 use store::{EntryRef, Type};
 
@@ -69,7 +70,7 @@ pub struct Blocked {
 /// All blocked commands of a core.
 #[derive(Default)]
 pub struct BlockedClients {
-    sessions: HashMap<SessionId, Blocked>,
+    sessions: HashMap<SessionId, Blocked, Seeded>,
     queues: Queues,
     /// Clients to run again before those of the `queues`, if their key has what they wait for. Those without a key run
     /// in any case.

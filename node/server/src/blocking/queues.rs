@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
 use bytes::Bytes;
 use store::DbIndex;
+use store::hash::Seeded;
 
 use crate::process::session::SessionId;
 
@@ -32,7 +33,7 @@ struct Key {
 /// The clients of all keys.
 #[derive(Default)]
 pub(super) struct Queues {
-    by_key: HashMap<Bytes, Key>,
+    by_key: HashMap<Bytes, Key, Seeded>,
     /// Keys that were written and have clients, oldest first.
     ready: VecDeque<Bytes>,
     /// The key that is being offered.
