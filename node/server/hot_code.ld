@@ -367,7 +367,6 @@ SECTIONS {
     *(.text._ZN6server7scripts8confined44_$LT$impl$u20$server..scripts..Scripting$GT$5learn*)
     *(.text._ZN7cluster5nodes5Nodes4find*)
     *(.text._ZN7runtime11coordinator4lock24CoordinatorLock$LT$T$GT$6unlock*)
-    *(.text._ZN7runtime9allocator6recent18keep_recent_blocks*)
     *(.text._ZN8commands2db10free_entry*)
     *(.text._ZN5bytes5bytes17shallow_clone_vec*)
     *(.text._ZN5store9databases9Databases13total_in_slot*)

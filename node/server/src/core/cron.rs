@@ -127,7 +127,6 @@ impl Core {
             self.clients.count_shared_pushes();
             self.clients.free_spare_buffers();
             self.mesh.shrink();
-            runtime::allocator::keep_recent_blocks(true);
             self.data.keys_mut().shrink_all();
             self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {

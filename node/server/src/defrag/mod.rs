@@ -17,7 +17,6 @@ use std::time::Instant;
 
 pub use numa::fetch_memory;
 pub use round::start_if_due;
-use runtime::allocator;
 use trigger::Trigger;
 
 use crate::core::Core;
@@ -35,12 +34,4 @@ pub struct Defrag {
 /// Whether no block may move now.
 fn must_wait(core: &Core) -> bool {
     core.scripting.is_busy() || core.scheduler.is_cron_paused()
-}
-
-/// Runs a step of a walk. What it moves must not end up in a block that it has just left.
-fn without_recent_blocks<T>(step: impl FnOnce() -> T) -> T {
-    allocator::keep_recent_blocks(false);
-    let result = step();
-    allocator::keep_recent_blocks(true);
-    result
 }

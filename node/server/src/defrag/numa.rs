@@ -14,7 +14,7 @@ use store::DefragWalk;
 use store::slab::Mover;
 
 use crate::core::Core;
-use crate::defrag::{must_wait, without_recent_blocks};
+use crate::defrag::must_wait;
 use crate::scheduler::{BACKGROUND_SLICE, INTERVAL};
 
 /// Starts that work if the sibling `from`, which had the `slots`, is on another node.
@@ -42,11 +42,7 @@ async fn fetch(core: Rc<RefCell<Core>>, slots: Vec<Slot>, node: usize) {
         {
             let core = &mut *core.borrow_mut();
             let Core { data, .. } = core;
-            if !data
-                .keys_mut()
-                .of_mut(*db)
-                .is_some_and(|keys| without_recent_blocks(|| keys.defragment(walk, &mut mover)))
-            {
+            if !data.keys_mut().of_mut(*db).is_some_and(|keys| keys.defragment(walk, &mut mover)) {
                 walks.next();
             }
         }

@@ -12,7 +12,7 @@ use store::slab::{Evacuation, Mover};
 
 use crate::core::Core;
 use crate::defrag::trigger::Waste;
-use crate::defrag::{Defrag, must_wait, without_recent_blocks};
+use crate::defrag::{Defrag, must_wait};
 use crate::eviction::shared::SharedMemory;
 use crate::process::env::Env;
 use crate::scheduler::INTERVAL;
@@ -77,8 +77,7 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
         let mut walk = DefragWalk::default();
         let step = |Core { telemetry, data, .. }: &mut Core| {
             let keys = data.keys_mut().of_mut(db);
-            let has_more =
-                keys.is_some_and(|keys| without_recent_blocks(|| keys.defragment(&mut walk, &mut mover)));
+            let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, &mut mover));
             if mover.hits > 0 {
                 probe::mark(Mark::DefragMovesBlock);
             }

@@ -73,7 +73,8 @@ pub(super) fn answer_piece(
 ) {
     let Some(joint) = piece.joint_answer.take() else { return answer(core, session, reply_seq, reply) };
     probe::mark(Mark::AnswersAreJoined);
-    let mut frames = Vec::new();
+    let mut frames = mem::take(&mut piece.frames);
+    frames.clear();
     match reply.len() > JOINT_MAX || core.ingress.lent_replies.is_large(reply) {
         true => answer(core, session, reply_seq, reply),
         false => frame::write_reply(&mut frames, session, reply_seq, reply),

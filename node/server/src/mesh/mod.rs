@@ -64,11 +64,8 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
 /// Writes wait while the notices that have no room in the queues take more than this many bytes.
 const NOTICES_MAX: usize = 1 << 20;
 
-/// Initial capacity of a frame buffer, in bytes.
-const NEW_BUFFER: usize = 1024;
-
-/// The capacity up to which such a buffer outlasts a burst.
-const RESTING_BUFFER: usize = 16 * 1024;
+/// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
+const NEW_BUFFER: usize = 4096;
 
 /// What the mesh must know about the messages that it carries. They are defined above all subjects that send them.
 pub trait Payload {
@@ -510,7 +507,7 @@ impl<M: Payload> Mesh<M> {
                 peer.waker.report_mail(self.own);
             }
         }
-        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > RESTING_BUFFER;
+        let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;
         self.spare.retain(|buffer| !is_large(buffer));
         let in_use = self.peers.iter_mut().flatten().flat_map(|peer| [&mut peer.requests, &mut peer.replies]);
         in_use.filter(|buffer| is_large(buffer)).for_each(|buffer| *buffer = Vec::new());

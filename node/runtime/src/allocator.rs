@@ -9,8 +9,6 @@
 //! parameter, which mimalloc's own crate always passes, mimalloc reserves the next larger size: 10 KiB for a list node
 //! of 8 KiB.
 
-mod recent;
-
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
 use std::hint::black_box;
@@ -22,7 +20,6 @@ use libmimalloc_sys::{
     mi_zalloc,
 };
 use mimalloc::MiMalloc;
-pub use recent::keep_recent_blocks;
 
 use crate::mapped;
 
@@ -161,20 +158,11 @@ pub fn bytes_of<T>(buffer: &Vec<T>) -> isize {
 /// `block` must be null or point to a live block of mimalloc.
 #[inline]
 unsafe fn counted_size(block: *const u8, size: usize, align: usize) -> isize {
-    if is_small(size, align) && !block.is_null() {
-        return recent::class_of(size).1 as isize;
-    }
     // SAFETY: `mi_usable_size` accepts null and live blocks, and `mi_good_size` takes a number only.
     unsafe {
         let is_exact = align <= ALWAYS_ALIGNED || block.is_null();
         (if is_exact { mi_usable_size(block.cast()) } else { mi_good_size(size) }) as isize
     }
-}
-
-/// Whether a block passes through `recent`.
-#[inline]
-fn is_small(size: usize, align: usize) -> bool {
-    size <= recent::SIZE_MAX && align <= ALWAYS_ALIGNED
 }
 
 /// Whether a block is a mapping of its own, and not mimalloc's. No page is smaller than 4 KiB.
@@ -191,14 +179,18 @@ fn count_mapped(block: *mut u8, bytes: isize) -> *mut u8 {
     block
 }
 
-/// Changes the size of a block by copying it.
+/// Changes the size of a block that is a mapping before, afterwards, or both.
 ///
 /// # Safety
 /// As for [`GlobalAlloc::realloc`].
-unsafe fn realloc_by_copy(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-    let kept = layout.size().min(new_size);
+#[cold]
+unsafe fn realloc_mapped(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+    let (size, kept) = (layout.size(), layout.size().min(new_size));
     // SAFETY: the caller guarantees a live block of this layout and a valid new size. Both blocks have `kept` bytes.
     unsafe {
+        if is_mapped(kept, layout.align()) {
+            return count_mapped(mapped::realloc(block, size, new_size), new_size as isize - size as isize);
+        }
         let new = Allocator.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
         if !new.is_null() {
             new.copy_from_nonoverlapping(block, kept);
@@ -208,7 +200,7 @@ unsafe fn realloc_by_copy(block: *mut u8, layout: Layout, new_size: usize) -> *m
     }
 }
 
-// SAFETY: every call is passed on to mimalloc, `recent` or `mapped`, by its layout. Counting allocates nothing, and a constant
+// SAFETY: every call is passed on to mimalloc or `mapped`, by its layout. Counting allocates nothing, and a constant
 // thread-local without a destructor is usable during the whole life of a thread.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
@@ -219,7 +211,6 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller guarantees a valid layout, and the new pointer is null or a live block.
         unsafe {
             let pointer = match layout.align() {
-                align if is_small(layout.size(), align) => recent::alloc(layout.size()),
                 ..=ALWAYS_ALIGNED => mi_malloc(layout.size()).cast(),
                 _ => MiMalloc.alloc(layout),
             };
@@ -236,9 +227,6 @@ unsafe impl GlobalAlloc for Allocator {
         // SAFETY: the caller guarantees a valid layout, and the new pointer is null or a live block.
         unsafe {
             let pointer = match layout.align() {
-                align if is_small(layout.size(), align) => {
-                    mi_zalloc(recent::class_of(layout.size()).1).cast()
-                }
                 ..=ALWAYS_ALIGNED => mi_zalloc(layout.size()).cast(),
                 _ => MiMalloc.alloc_zeroed(layout),
             };
@@ -256,10 +244,7 @@ unsafe impl GlobalAlloc for Allocator {
                 return mapped::free(pointer, layout.size());
             }
             add_held_bytes(-counted_size(pointer, layout.size(), layout.align()));
-            match is_small(layout.size(), layout.align()) {
-                true => recent::free(pointer, layout.size()),
-                false => MiMalloc.dealloc(pointer, layout),
-            }
+            MiMalloc.dealloc(pointer, layout);
         }
     }
 
@@ -267,19 +252,8 @@ unsafe impl GlobalAlloc for Allocator {
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         // SAFETY: the caller guarantees a live block of this layout. If this fails, the old block stays live.
         unsafe {
-            let (size, align) = (layout.size(), layout.align());
-            let (less, more) = (size.min(new_size), size.max(new_size));
-            if is_small(more, align) && recent::class_of(less) == recent::class_of(more) {
-                return pointer;
-            }
-            if is_mapped(less, align) {
-                return count_mapped(
-                    mapped::realloc(pointer, size, new_size),
-                    new_size as isize - size as isize,
-                );
-            }
-            if is_small(less, align) || is_mapped(more, align) {
-                return realloc_by_copy(pointer, layout, new_size);
+            if is_mapped(layout.size().max(new_size), layout.align()) {
+                return realloc_mapped(pointer, layout, new_size);
             }
             let before = counted_size(pointer, layout.size(), layout.align());
             let new: *mut u8 = match layout.align() {
