@@ -103,6 +103,8 @@ marks! {
     IngressWithholdsAsk,
     /// MIGRATE sends keys to a shard whose old master is not known as a replica yet.
     MigrateMeetsTwoMasters,
+    /// The new owner of a slot takes another epoch, because the source has failed before it confirmed the move.
+    ImportOutbidsUnheardSource,
     /// A migration or a pause takes the lock first, so that no script is halfway.
     ObstacleTakesLock,
     /// A cross-core transaction makes a core take slots ahead of its other messages.

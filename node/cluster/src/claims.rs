@@ -6,6 +6,7 @@
 //! end.
 
 use base::Slot;
+use base::probe::{self, Mark};
 
 use crate::effects::Effect;
 use crate::node::{Node, NodeIndex};
@@ -200,6 +201,7 @@ impl Cluster {
                 && !self.may_be_replaced()
                 && self.bump_epoch()
             {
+                probe::mark(Mark::ImportOutbidsUnheardSource);
                 self.broadcast_pong(self.clock);
             }
             let before = self.slots.recent_imports.len();
