@@ -112,9 +112,13 @@ pub fn finish_blocked(core: &mut Core, session: SessionId, reply: &Reply, end: W
 pub fn remove_blocked(core: &mut Core, session: SessionId) -> Option<Blocked> {
     let wait = core.blocked.get(session).filter(|wait| !wait.is_copy())?;
     wait.claim().map(WaitClaim::take);
-    wait.cores()
-        .iter()
-        .for_each(|to| core.mesh.send_in_order(*to, || Message::EndWait(session, wait.serial)));
+    for to in wait.cores() {
+        core.mesh.send_in_order(*to, || Message::EndWait(session, wait.serial));
+        // Without a claim, a copy would take a transaction to find out that it is not needed.
+        if wait.claim().is_none() {
+            core.mesh.wake(*to);
+        }
+    }
     core.blocked.remove(session)
 }
 
