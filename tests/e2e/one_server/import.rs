@@ -68,6 +68,9 @@ fn a_first_start_shares_out_the_files_of_a_standalone_server() {
     writer.line("BGREWRITEAOF");
     wait_until("it is rewritten", || writer.info("aof_rewrite_in_progress") == "0");
     expect(&mut writer, &format!("{WRITES};SAVE"), "+OK");
+    // Some programs fill the last block of a copy.
+    let dump = source.folder.join("dump.rdb");
+    fs::write(&dump, [fs::read(&dump).unwrap(), vec![0; 999]].concat()).unwrap();
     for (file, log) in [("dump.rdb", "no"), ("appendonlydir", "yes")] {
         let mut server = Server::start(2, &["--appendonly", log]);
         server.process.kill();

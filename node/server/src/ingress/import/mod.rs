@@ -81,9 +81,8 @@ async fn read_file(core: &RefCell<Core>, path: &Path, commands: &mut Commands) -
     let (mut file, _) = read_whole(&core.borrow().env, path).map_err(|e| reason(&e))?;
     let mut part = Vec::new();
     file.read(&mut part).await.map_err(|e| reason(&e))?;
-    let has_snapshot =
-        rdb::load::begins_file(&part) || path.ends_with(&core.borrow().env.config().persistence.dbfilename);
-    let mut snapshot = has_snapshot.then(|| Snapshot::new(&core.borrow()));
+    let is_dump = path.ends_with(&core.borrow().env.config().persistence.dbfilename);
+    let mut snapshot = (is_dump || rdb::load::begins_file(&part)).then(|| Snapshot::new(&core.borrow()));
     loop {
         match &mut snapshot {
             Some(snapshot) => {
@@ -95,7 +94,13 @@ async fn read_file(core: &RefCell<Core>, path: &Path, commands: &mut Commands) -
             }
             None => apply(core, commands, &part).await?,
         }
-        snapshot.take_if(|snapshot| snapshot.is_complete());
+        if let Some(ended) = snapshot.take_if(|snapshot| snapshot.is_complete()) {
+            // As in Redis, padding at the end of an RDB file does not matter. Commands do: it may be a renamed AOF.
+            if is_dump && ended.rest().first().is_some_and(|byte| !b"*#".contains(byte)) {
+                return Ok(());
+            }
+            apply(core, commands, ended.rest()).await?;
+        }
         file.read(&mut part).await.map_err(|e| reason(&e))?;
         if part.is_empty() {
             return if snapshot.is_none() { Ok(()) } else { Err(TRUNCATED.to_owned()) };

@@ -37,7 +37,12 @@ impl Snapshot {
         self.is_complete
     }
 
-    /// The next batch; `None` if more bytes are needed. The last one includes the bytes that follow the snapshot.
+    /// The bytes that follow it, once it is complete.
+    pub(super) fn rest(&self) -> &[u8] {
+        self.loader.rest()
+    }
+
+    /// The next batch; `None` if more bytes are needed.
     ///
     /// # Errors
     /// What is wrong with the bytes, as part of a sentence.
@@ -62,7 +67,6 @@ impl Snapshot {
                 Event::Aux(name, db) if name == b"repl-stream-db" => self.stream_db = db,
                 Event::End => {
                     write(vec!["SELECT".into(), self.stream_db.clone()]);
-                    bytes.extend_from_slice(self.loader.rest());
                     self.is_complete = true;
                 }
                 _ => {}
