@@ -41,9 +41,17 @@ fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_
         let mut files = fs::read_dir(&folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
         files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
     };
-    // This wakes both cores, so that neither seems stuck.
-    expect(&mut slow, "EXISTS b c", ":0");
-    send(&mut slow, &format!("MULTI;{}SET b begun;SET c begun;EXEC", "LCS {b}1 {b}2 LEN;".repeat(2000)));
+    let mut subscriber = server.client_on(2);
+    expect(&mut subscriber, "SUBSCRIBE news", "*[subscribe");
+    // This wakes the cores, so that none seems stuck.
+    expect(&mut slow, "EXISTS b c d", ":0");
+    send(
+        &mut slow,
+        &format!(
+            "MULTI;{}SET b begun;SET c begun;PUBLISH news begun;EXEC",
+            "LCS {b}1 {b}2 LEN;".repeat(2000)
+        ),
+    );
     wait_until("core 1 has done its part", || has_logged("begun"));
     send(&mut writer, "SET k behind");
     wait_until("core 1 has logged the next write", || has_logged("behind"));
@@ -54,7 +62,7 @@ fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_
         expect(&mut far, "GET g", "old");
     }
     server.crash_and_restart(&[]);
-    assert!(early.iter_mut().chain([&mut writer]).all(|client| client.read().is_none()));
+    assert!(early.iter_mut().chain([&mut writer, &mut subscriber]).all(|client| client.read().is_none()));
     expect(&mut server.client(), "MGET b c k g", "*[null, null, null, old]");
 }
 

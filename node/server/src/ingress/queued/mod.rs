@@ -152,8 +152,12 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     // The answers to a pipeline travel in batches anyway, and invalidations must keep their places among them.
     all.joins_answers = !client.is_pipelining() && core.tracking.of(client.index()).is_none();
     all.has_stream = core.shared.replication.has_backlog();
-    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
     let is_logged = count > 1 && (all.has_stream || core.env.config().persistence.appendonly);
+    // With a share of its own, a core holds the messages for its subscribers until the writes are logged.
+    if is_logged && !all.slots.is_empty() && all.pieces.iter().any(|piece| piece.needs == Admits::Writes) {
+        all.pieces.iter_mut().for_each(|piece| piece.needs = Admits::Writes);
+    }
+    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
     let pulses = core.mesh.pulses();
     if is_logged
         && pulses.is_any_late(now_ms)
