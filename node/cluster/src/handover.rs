@@ -57,8 +57,13 @@ impl Cluster {
         let taker = self.nodes.find(to).expect("checked above");
         for &slot in slots {
             self.slots.rebind(&mut self.nodes, slot, taker);
-            self.slots.handed_over.insert(slot, self.nodes[self.me].config_epoch);
         }
+        self.slots.handed_over.retain(|_, earlier| {
+            slots.iter().for_each(|slot| _ = earlier.remove(*slot));
+            !earlier.is_empty()
+        });
+        let of_epoch = self.slots.handed_over.entry(self.nodes[self.me].config_epoch).or_default();
+        slots.iter().for_each(|slot| _ = of_epoch.insert(*slot));
         self.log_notice(format!(
             "Moved {} to node {} of this process",
             slot_count_text(slots),
@@ -76,7 +81,7 @@ impl Cluster {
             return *header.slots;
         }
         let is_late = |slot: &Slot| {
-            self.slots.handed_over.get(slot).is_some_and(|epoch| header.current_epoch <= *epoch)
+            self.slots.handed_over.range(header.current_epoch..).any(|(_, slots)| slots.contains(*slot))
         };
         let new = without(header.slots, &self.nodes[sender].slots.bits());
         without(header.slots, &SlotSet::from_iter(slots_of(&new).filter(is_late)).bits())

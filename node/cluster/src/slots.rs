@@ -61,8 +61,8 @@ pub(crate) struct Slots {
     /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
     /// time.
     pub(crate) recent_imports: BTreeMap<Slot, (NodeIndex, u64)>,
-    /// Slots that this node has handed over to a sibling, with its config epoch at that time.
-    pub(crate) handed_over: BTreeMap<Slot, u64>,
+    /// Slots that this node has handed over to a sibling, by its config epoch at that time.
+    pub(crate) handed_over: BTreeMap<u64, SlotSet>,
     /// Slots that this node's master was about to claim.
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
