@@ -368,6 +368,13 @@ impl BlockedClients {
         }
     }
 
+    /// Offers `key` no more to a wait that another core has ended. Each push would pass over it until that news comes.
+    pub(super) fn leave_queue(&mut self, session: SessionId, key: &Bytes) {
+        if let Some(wait) = self.sessions.get(&session) {
+            self.queues.remove(key, &wait.want(), wait.serial);
+        }
+    }
+
     /// Adds a blocked client, in place of the copy of an earlier wait.
     pub fn add(&mut self, session: SessionId, mut blocked: Blocked) {
         if blocked.serial == 0 {

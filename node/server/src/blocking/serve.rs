@@ -49,6 +49,7 @@ pub fn serve_local_waiters(core: &mut Core) -> bool {
         let Some(key) = key else { return true };
         if core.blocked.get(session).is_some_and(Blocked::has_ended) {
             core.blocked.take_due();
+            core.blocked.leave_queue(session, &key);
             continue;
         }
         let servable = core.blocked.get(session).filter(|wait| {

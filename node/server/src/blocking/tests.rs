@@ -7,7 +7,7 @@ use commands::{Args, Block};
 use resp::Proto;
 use store::Type;
 
-use crate::blocking::{Blocked, BlockedClients, time_out_blocked, unblock};
+use crate::blocking::{Blocked, BlockedClients, begin_search, time_out_blocked, unblock};
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::process::session::SessionId;
@@ -51,6 +51,17 @@ fn keys_are_served_as_they_were_written_and_clients_as_they_blocked() {
     ["b", "other", "a", "b"].into_iter().for_each(|key| blocked.written(&key.into()));
     assert_eq!(take_due(&mut blocked), [2, 3, 1]);
     assert!(!blocked.has_due());
+}
+
+#[test]
+fn a_wait_that_another_core_has_ended_is_offered_its_key_only_once() {
+    let mut core = Core::for_test();
+    begin_search(&mut core, wait_of(session(1), "a", None), &[0]);
+    assert!(core.blocked.get(session(1)).unwrap().claim().unwrap().take());
+    core.blocked.written(&"a".into());
+    core.serve_blocked();
+    core.blocked.written(&"a".into());
+    assert!(!core.blocked.has_due() && core.blocked.remove(session(1)).is_some());
 }
 
 #[test]
