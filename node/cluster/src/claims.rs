@@ -372,7 +372,7 @@ impl Cluster {
                 ));
                 // Within the shard, the replication history is shared, so migrations continue and a partial
                 // synchronisation is enough.
-                return self.become_replica_of(claimer, !same_shard, !same_shard);
+                return self.become_replica_of(claimer, !same_shard);
             }
             if self.myself().is_master() && claimed_count >= taken.from_my_master {
                 self.log_notice(format!(

@@ -152,7 +152,7 @@ impl Cluster {
                 "Forming a cluster: configuring myself as a replica of node {}.",
                 self.nodes[master].label()
             ));
-            self.become_replica_of(master, true, true);
+            self.become_replica_of(master, true);
         } else {
             return Err("my primary has no slots yet".into());
         }

@@ -46,7 +46,7 @@ impl Cluster {
             return Err(CommandError::NotEmpty);
         }
         if myself.master != Some(node) {
-            self.become_replica_of(node, true, true);
+            self.become_replica_of(node, true);
             self.broadcast_pong(now);
             self.finish(now);
         }

@@ -71,7 +71,7 @@ impl Cluster {
             let label = self.nodes[target].label();
             let shard = self.nodes[target].shard_id;
             self.log_notice(format!("Migrating to orphaned primary {label} in shard {shard}"));
-            self.become_replica_of(target, true, true);
+            self.become_replica_of(target, true);
             self.todo.announce = true;
         }
     }

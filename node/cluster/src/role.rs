@@ -171,7 +171,7 @@ impl Cluster {
             self.nodes[head].id, self.nodes[master].id
         ));
         let full_sync = !self.same_shard(head, self.me);
-        self.become_replica_of(head, true, full_sync);
+        self.become_replica_of(head, full_sync);
     }
 
     /// The master at the head of the replication chain of `node`, possibly `node` itself. `None` if the chain is a
@@ -187,13 +187,14 @@ impl Cluster {
         None
     }
 
-    /// Makes this node a replica of `master`, or changes its master. It must own no slots.
-    pub(crate) fn become_replica_of(&mut self, master: NodeIndex, close_slots: bool, full_sync: bool) {
+    /// Makes this node a replica of `master`, or changes its master. It must own no slots. Open slots stay open
+    /// unless it needs a `full_sync`: only a snapshot would tell it of them again.
+    pub(crate) fn become_replica_of(&mut self, master: NodeIndex, full_sync: bool) {
         assert!(master != self.me && self.myself().slots.is_empty(), "a replica owns no slots");
         let flags = &mut self.nodes[self.me].flags;
         flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
         flags.set(Flags::REPLICA, true);
-        if close_slots {
+        if full_sync {
             self.slots.close_all();
         }
         if !self.same_shard(master, self.me) {

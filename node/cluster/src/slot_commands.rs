@@ -271,7 +271,7 @@ impl Cluster {
                 "Lost my last slot during slot migration. Reconfiguring myself as a replica of {label} in shard {shard}"
             ));
             if owner != self.me {
-                self.become_replica_of(owner, true, true);
+                self.become_replica_of(owner, true);
             }
         } else if emptied && self.myself().is_master() {
             self.log_notice(format!(

@@ -107,6 +107,6 @@ impl Cluster {
                 self.slots.not_claimed.insert(slot);
             }
         }
-        self.become_replica_of(successor, false, false);
+        self.become_replica_of(successor, false);
     }
 }

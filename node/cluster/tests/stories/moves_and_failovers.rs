@@ -334,3 +334,19 @@ fn a_target_that_has_missed_the_claim_of_its_source_does_not_lose_the_slot_to_it
         assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
     }
 }
+
+#[test]
+fn a_replica_keeps_open_slots_if_its_old_master_tells_it_of_a_failover() {
+    let (mut net, [successor, other]) = (Net::cluster(3, 6), [3, 6]);
+    let ([leaving], [coming], peer) = (first_slot(&net, 0), first_slot(&net, 2), net.id(2));
+    replicate(&mut net, other, leaving, SetSlot::Migrating(peer));
+    replicate(&mut net, other, coming, SetSlot::Importing(peer));
+    net.silent.insert(other);
+    net.ok(successor, "failover takeover");
+    net.advance(100);
+    let news = net.last_sent[&0].clone();
+    net.deliver(0, other, &news);
+    assert!(net.logged(other, "I'm a sub-replica"));
+    assert!(net.nodes[other].migrating_to(leaving).is_some());
+    assert!(net.nodes[other].importing_from(coming).is_some());
+}
