@@ -19,7 +19,8 @@ use crate::wire::Header;
 impl Cluster {
     /// The nodes that may have replaced `voter`, and must witness this replica's candidacy before that vote counts.
     pub(crate) fn witnesses_for(&self, voter: NodeId) -> BTreeSet<NodeId> {
-        let is_needed = self.has_in_sync_set() && !self.manual.is_forced;
+        // Even with FORCE, a replica that takes itself to be in sync must not lose writes without knowing it.
+        let is_needed = self.is_in_sync();
         let Some(voter) =
             self.find_node(voter).filter(|node| is_needed && node.shard_id != self.myself().shard_id)
         else {

@@ -315,6 +315,9 @@ fn the_vote_of_a_master_that_may_be_replaced_counts_only_once_its_successor_know
     net.kill(0);
     net.advance(1500);
     assert!(net.logged(1, "Failover auth granted") && !is_master(&net, 3));
+    net.ok(3, "failover force");
+    net.advance(100);
+    assert!(!is_master(&net, 3), "it could be dropped from the set without knowing");
     net.silent.clear();
     net.advance(3000);
     assert!(is_master(&net, 3));
