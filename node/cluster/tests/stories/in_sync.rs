@@ -306,21 +306,25 @@ fn a_master_without_its_data_waits_for_a_member_that_shuts_down_during_its_elect
 
 #[test]
 fn the_vote_of_a_master_that_may_be_replaced_counts_only_once_its_successor_knows_of_it() {
-    let mut net = cluster(3, &[3]);
-    net.silent.extend([0, 1]);
-    net.ok(4, "failover force");
-    assert!(net.logged(2, "Failover auth granted") && !is_master(&net, 4));
-    // For all that node 2 knows, node 4 has won, and will accept the sets of node 0.
-    net.silent = [4].into();
-    net.kill(0);
-    net.advance(1500);
-    assert!(net.logged(1, "Failover auth granted") && !is_master(&net, 3));
-    net.ok(3, "failover force");
-    net.advance(100);
-    assert!(!is_master(&net, 3), "it could be dropped from the set without knowing");
-    net.silent.clear();
-    net.advance(3000);
-    assert!(is_master(&net, 3));
+    for is_forced in [false, true] {
+        let mut net = cluster(3, &[3]);
+        net.silent.extend([0, 1]);
+        net.ok(4, "failover force");
+        assert!(net.logged(2, "Failover auth granted") && !is_master(&net, 4));
+        // For all that node 2 knows, node 4 has won, and will accept the sets of node 0.
+        net.silent = [4].into();
+        net.kill(0);
+        net.advance(1500);
+        assert!(net.logged(1, "Failover auth granted") && !is_master(&net, 3));
+        if is_forced {
+            net.ok(3, "failover force");
+            net.advance(100);
+            assert!(!is_master(&net, 3), "it could be dropped from the set without knowing");
+        }
+        net.silent.clear();
+        net.advance(3000);
+        assert!(is_master(&net, 3));
+    }
 }
 
 /// A cluster in which node 4 has just replaced node 1, which has a set.
