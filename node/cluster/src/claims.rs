@@ -357,7 +357,7 @@ impl Cluster {
         taken: Taken,
     ) {
         let same_shard = self.same_shard(claimer, self.me);
-        if same_shard && !taken.from_me.is_empty() {
+        if same_shard && taken.from_me.iter().any(|slot| !self.is_granted_to(*slot, claimer)) {
             self.leave_granted_slots();
         }
         let claimed_count = slots_of(claimed).count();

@@ -60,14 +60,19 @@ impl Cluster {
         must_lapse
     }
 
-    /// Notes that the replicas are being told of a grant of `slots`.
-    pub fn note_announced_grant(&mut self, slots: &SlotSet) {
+    /// Notes that the replicas will be told of a grant of `slots`. That must wait until `nodes.conf` is saved.
+    pub fn prepare_grant(&mut self, slots: &SlotSet, now: u64) {
         slots.iter().for_each(|slot| _ = self.slots.once_granted.insert(slot));
+        self.save_later(self.has_replicas());
+        self.finish(now);
     }
 
     /// Called when a replica has replaced this master. It does not claim the slots that are in doubt for it, and this node
-    /// must not go on serving them.
+    /// must not go on serving them. Nor may this node defend its imports, which the successor may have given back.
     pub(crate) fn leave_granted_slots(&mut self) {
+        self.slots.recent_imports.clear();
+        self.save_later(true);
+        self.todo.update_state = true;
         for slot in std::mem::take(&mut self.slots.once_granted).iter() {
             self.slots.unbind(&mut self.nodes, slot);
             self.slots.not_claimed.insert(slot);
@@ -85,6 +90,11 @@ impl Cluster {
     /// Whether another node may still take `slot`.
     pub fn is_granted(&self, slot: Slot) -> bool {
         self.slots.grants.iter().any(|grant| grant.slots.contains(slot))
+    }
+
+    /// Whether `node` may take `slot` by a grant.
+    pub(crate) fn is_granted_to(&self, slot: Slot, node: NodeIndex) -> bool {
+        self.slots.grants.iter().any(|grant| grant.to == self.nodes[node].id && grant.slots.contains(slot))
     }
 
     /// Whether `slot` is granted until the grant lapses.

@@ -76,6 +76,7 @@ struct Parsed {
     stands_in: u64,
     in_doubt: SlotSet,
     given_up: SlotSet,
+    once_granted: SlotSet,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
@@ -134,13 +135,13 @@ impl Cluster {
             .filter(|slot| self.is_in_doubt(*slot))
             .chain(granted.iter())
             .collect();
-        if !in_doubt.is_empty() {
-            let _ = write!(text, " slotsInDoubt {}", slot_list(&in_doubt));
-        }
         let of_others = self.slots.not_claimed.iter().filter(|slot| !in_doubt.contains(*slot));
         let given_up: SlotSet = of_others.chain(self.slots.given_up.iter()).collect();
-        if !given_up.is_empty() {
-            let _ = write!(text, " slotsGivenUp {}", slot_list(&given_up));
+        let once_granted = &self.slots.once_granted;
+        let sets =
+            [("slotsInDoubt", &in_doubt), ("slotsGivenUp", &given_up), ("slotsOnceGranted", once_granted)];
+        for (name, slots) in sets.into_iter().filter(|(_, slots)| !slots.is_empty()) {
+            let _ = write!(text, " {name} {}", slot_list(slots));
         }
         let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
         let offers = if self.stores_offers() { self.offered_slots() } else { BTreeMap::new() };
@@ -260,6 +261,10 @@ impl Parsed {
                 }
                 "slotsgivenup" => {
                     self.given_up = read_slot_list(pair[1])?;
+                    continue;
+                }
+                "slotsoncegranted" => {
+                    self.once_granted = read_slot_list(pair[1])?;
                     continue;
                 }
                 name @ ("recentimport" | "offeredslots") => {
@@ -383,6 +388,7 @@ impl Parsed {
             moves.insert(moved.slot, other);
         }
         cluster.slots.interrupt_migrations();
+        cluster.slots.once_granted = self.once_granted.iter().filter(|slot| cluster.serves(*slot)).collect();
         for (giver, slots) in self.recent_imports {
             let Some(giver) = cluster.nodes.find(giver) else { continue };
             cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, (giver, now))));

@@ -1,6 +1,6 @@
 //! Role changes between master and replica, of this node and of others.
 
-use base::NodeId;
+use base::{NodeId, Slot};
 
 use crate::candidacy::Progress;
 use crate::effects::Effect;
@@ -27,6 +27,12 @@ impl Cluster {
     pub(crate) fn update_role(&mut self, sender: NodeIndex, header: &Header) {
         self.siblings.unknown_masters.remove(&header.sender);
         let Some(master_id) = header.master else {
+            // A successor that doubts all slots of this node takes none of them.
+            let node = &self.nodes[sender];
+            let is_newer = header.config_epoch > self.myself().config_epoch;
+            if node.master == Some(self.me) && node.has_doubts && is_newer {
+                self.leave_granted_slots();
+            }
             self.set_as_master(sender);
             return self.attach_waiting_siblings(sender);
         };
@@ -264,6 +270,8 @@ impl Cluster {
         let given_up = &self.slots.not_claimed;
         let slots = self.nodes[old_master].slots.iter().filter(|slot| !given_up.contains(*slot));
         let slots: Vec<_> = slots.collect();
+        // No slot leaves a group, so it does not matter whether this node has heard the claims of the old master.
+        let slots = if self.config.is_group { Slot::all().collect() } else { slots };
         let taken_over = std::mem::take(&mut self.slots.recent_imports);
         for slot in slots {
             self.slots.rebind(&mut self.nodes, slot, self.me);

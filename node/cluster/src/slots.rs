@@ -67,7 +67,7 @@ pub(crate) struct Slots {
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,
-    /// Slots of this node of which its replicas were told that it grants them. They may have missed that it kept them.
+    /// Slots of this node whose grant its replicas may have heard of. They may have missed that it kept them.
     pub(crate) once_granted: SlotSet,
     /// Slots unassigned since the last report, with their previous owners.
     pub(crate) released: Vec<(Slot, NodeIndex)>,

@@ -119,7 +119,7 @@ fn the_successor_of_a_source_does_not_serve_a_slot_that_the_target_may_have() {
 #[test]
 fn a_source_that_is_replaced_does_not_keep_a_slot_in_doubt() {
     let (mut net, slot) = prepared();
-    net.with(0, |node, _| node.note_announced_grant(&[slot].into_iter().collect()));
+    net.with(0, |node, now| node.prepare_grant(&[slot].into_iter().collect(), now));
     net.ok(SOURCE_REPLICA, "failover");
     net.advance(1000);
     assert!(net.nodes[0].myself().is_replica());
@@ -349,4 +349,59 @@ fn a_replica_keeps_open_slots_if_its_old_master_tells_it_of_a_failover() {
     assert!(net.logged(other, "I'm a sub-replica"));
     assert!(net.nodes[other].migrating_to(leaving).is_some());
     assert!(net.nodes[other].importing_from(coming).is_some());
+}
+
+/// The source is killed when only its replica knows of the grant.
+#[test]
+fn a_source_that_restarts_after_its_replacement_does_not_serve_slots_in_doubt() {
+    for count in [1, usize::MAX] {
+        let (mut net, slot) = cluster();
+        let slots = net.nodes[0].myself().slots.iter().take(count).collect();
+        let note = MoveNote::Granted(net.id(2)).text(&slots);
+        net.with(0, |node, now| node.prepare_grant(&slots, now));
+        net.with(SOURCE_REPLICA, |node, now| node.apply_move_note(&note, now));
+        net.kill(0);
+        net.advance(1500);
+        assert!(net.nodes[SOURCE_REPLICA].myself().is_master());
+        net.restart(0);
+        net.advance(1500);
+        assert!(net.nodes[0].myself().is_replica(), "{count}");
+        net.advance(15_000);
+        assert!(is_served_by(&net, slot, SOURCE_REPLICA) && !has_deleted(&net, SOURCE_REPLICA, slot));
+    }
+}
+
+#[test]
+fn a_target_that_was_replaced_does_not_defend_a_slot_that_its_successor_has_given_back() {
+    let (mut net, slot) = prepared();
+    net.silent.insert(2);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.kill(2);
+    net.silent.clear();
+    net.advance(4000);
+    assert!(net.nodes[TARGET_REPLICA].serves(slot));
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    grant_and_take(&mut net, &[slot], TARGET_REPLICA, 0);
+    net.advance(4000);
+    net.seen.clear();
+    net.restart(2);
+    net.advance(6000);
+    assert!(is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot));
+    assert!(net.nodes[2].myself().is_replica());
+}
+
+#[test]
+fn a_move_between_two_masters_of_a_shard_is_no_failover() {
+    let mut net = Net::cluster(3, 0);
+    let [own, other] = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
+    let texts = net.nodes.iter().map(|node| node.nodes_conf().replace(&other, &own)).enumerate();
+    let nodes = texts.map(|(i, text)| Cluster::load(&text, config(i), Random::from_number(1), net.now));
+    net = Net::of(nodes.map(Result::unwrap).collect(), net.now);
+    net.advance(3000);
+    let ([slot], all) = (first_slot(&net, 0), net.nodes[0].myself().slots.clone());
+    net.with(0, |node, now| node.prepare_grant(&all, now));
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.advance(1000);
+    assert!(is_served_by(&net, slot, 2));
+    assert_eq!(net.nodes[0].myself().slots.len(), all.len() - 1);
 }

@@ -424,7 +424,8 @@ impl World {
             TransferStep::Requested(since, _) if now - since > PAUSE_MS / 2 => return None,
             TransferStep::Requested(since, heard) => {
                 let to = self.nodes[target].id;
-                self.with(source, |brain, _| brain.note_announced_grant(&slots.iter().copied().collect()));
+                self.with(source, |brain, now| brain.prepare_grant(&slots.iter().copied().collect(), now));
+                self.finish_saves(source);
                 self.tell_replicas(source, MoveNote::Granted(to), slots);
                 let mut must_lapse = false;
                 self.with(source, |brain, now| must_lapse = brain.grant_slots(slots, to, now));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
 use base::{NodeId, Slot};
-use cluster::{MoveNote, SlotSet};
+use cluster::SlotSet;
 use runtime::executor;
 use runtime::log::{notice, warning};
 use store::Databases;
@@ -108,14 +108,6 @@ fn enter_export_phase(core: &mut Core, name: NodeId, state: &'static str) -> Res
     Ok(())
 }
 
-/// Sends a note to the replicas, and returns the offset at which they have it.
-pub(super) fn tell_replicas_of_export(core: &mut Core, note: MoveNote, slots: &SlotSet) -> u64 {
-    if let MoveNote::Granted(_) = note {
-        core.cluster.note_announced_grant(slots);
-    }
-    core.replication.send_move_note(&core.cluster, note, slots)
-}
-
 /// Calls `work` with what the export has to send, and with the keys. Fails if the export must stop.
 pub(super) fn with_export_outbox<T>(
     core: &mut Core,
@@ -160,6 +152,7 @@ impl Task {
         sender.send_all(&self.slots, duplicated_bytes).await?;
         sender.link.end_snapshot().await?;
         self.enter("replicating")?;
+        self.grant().prepare().await?;
         sender.catch_up().await?;
         await_scripts(&self.core).await;
         self.enter("failover-paused")?;

@@ -12,7 +12,6 @@ use runtime::executor;
 
 use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
-use crate::migration::atomic::export::tell_replicas_of_export;
 use crate::migration::atomic::exports::MigrationError;
 use crate::migration::atomic::link::Link;
 use crate::migration::replicas::replicas_reach;
@@ -38,6 +37,29 @@ impl Grant<'_> {
         self.replicas_reach(0, Instant::now() + limit).await
     }
 
+    /// Notes in `nodes.conf` that a successor may doubt the slots. This comes before the pause, too.
+    pub async fn prepare(&self) -> Result<(), MigrationError> {
+        let has_replicas = {
+            let core = &mut *self.core.borrow_mut();
+            core.cluster.prepare_grant(&self.slots.iter().copied().collect(), core.env.bus_now());
+            core.apply_cluster_effects();
+            core.cluster.has_replicas()
+        };
+        self.check_save(has_replicas).await
+    }
+
+    /// Fails if `nodes.conf` cannot be saved. If it `must_wait`, the present state is on disk otherwise.
+    async fn check_save(&self, must_wait: bool) -> Result<(), MigrationError> {
+        let save = self.core.borrow().node.last_save();
+        while !self.core.borrow().node.cannot_save() {
+            if !must_wait || self.core.borrow().node.has_saved(save) {
+                return Ok(());
+            }
+            executor::sleep(OWNER_POLL).await;
+        }
+        Err(MigrationError::Failed("Errors writing the cluster config file".into()))
+    }
+
     /// Tells the replicas of the grant, and waits until they have acknowledged that or it is too late.
     pub async fn tell_replicas(&self, latest: Instant) -> Result<(), MigrationError> {
         let offset = self.send_note(MoveNote::Granted(self.target));
@@ -53,7 +75,8 @@ impl Grant<'_> {
     }
 
     fn send_note(&self, note: MoveNote) -> u64 {
-        tell_replicas_of_export(&mut self.core.borrow_mut(), note, &self.slots.iter().copied().collect())
+        let Core { cluster, replication, .. } = &mut *self.core.borrow_mut();
+        replication.send_move_note(cluster, note, &self.slots.iter().copied().collect())
     }
 
     async fn replicas_reach(&self, offset: u64, latest: Instant) -> Result<(), MigrationError> {
@@ -67,20 +90,14 @@ impl Grant<'_> {
     /// Grants the slots. Returns whether the target has taken them. Only a Valkey target is given up
     /// at the `deadline`.
     pub async fn make(&self, link: &mut Link, deadline: Instant) -> Result<bool, MigrationError> {
-        let (shard, mut must_lapse, save) = {
+        let (shard, mut must_lapse) = {
             let core = &mut *self.core.borrow_mut();
             let now = core.env.bus_now();
             let must_lapse = core.cluster.grant_slots(self.slots, self.target, now);
             core.apply_cluster_effects();
-            (core.cluster.my_shard_id(), must_lapse, core.node.last_save())
+            (core.cluster.my_shard_id(), must_lapse)
         };
-        while must_lapse && !self.core.borrow().node.has_saved(save) && !self.core.borrow().node.cannot_save()
-        {
-            executor::sleep(OWNER_POLL).await;
-        }
-        if self.core.borrow().node.cannot_save() {
-            return Err(MigrationError::Failed("Errors writing the cluster config file".into()));
-        }
+        self.check_save(must_lapse).await?;
         // From now on the target may take writes, which a read here would miss.
         self.hold_reads(must_lapse);
         // A write that fails may have arrived all the same, so commands stay paused.
