@@ -155,7 +155,7 @@ fn send_handover(
     waits: &[(SessionId, Blocked)],
     to: u16,
 ) {
-    let moved = memory_of_tables(&mut tables);
+    let moved = memory_of_tables(&mut tables, core.data.snapshots().is_active());
     let epoch = core.cluster.current_epoch();
     let (mut handover, allocated) = allocator::measure_allocation(|| {
         let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
@@ -272,7 +272,7 @@ pub fn collect_moving_slots(core: &mut Core, cores: &[u16]) {
 }
 
 /// The memory of tables that go to another core, in bytes. With many keys or huge values it is an estimate.
-fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>) -> isize {
+fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>, has_snapshots: bool) -> isize {
     const MEASURED_KEYS: usize = 16 * 1024;
     // More would hold the clients of this core for too long.
     let (mut more_samples, mut may_copy) = (16 * 1024, 4 << 20);
@@ -281,6 +281,9 @@ fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>) -> isize {
     let keys: usize = tables
         .iter_mut()
         .map(|(_, _, table)| {
+            if has_snapshots {
+                table.unshare_collections(samples(table), &mut may_copy);
+            }
             table.memory_usage(samples(table), &mut more_samples)
                 + table.unshare(samples(table), &mut may_copy)
         })

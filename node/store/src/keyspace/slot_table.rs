@@ -6,10 +6,10 @@ use super::changes::ChangeList;
 use super::fenwick::Fenwick;
 use super::places::Room;
 use super::slot_set::SlotSet;
-use crate::StrRef;
 use crate::entry::{Entry, EntryRef};
 use crate::table::Table;
 use crate::types::Hash;
+use crate::{Frozen, StrRef};
 
 /// The keys of one slot. This is what moves when a slot moves to another core. Keys that expire, and hashes
 /// with fields that expire, are marked in the table.
@@ -72,6 +72,22 @@ impl SlotTable {
             .filter_map(|key| Some(self.table.get_mut(key)?.update(|entry| entry.unshare(may_copy))))
             .sum();
         seen * self.len() / self.len().clamp(1, looks.max(1))
+    }
+
+    /// The same for the collections that may have a frozen copy, which would free their memory on this core.
+    pub fn unshare_collections(&mut self, looks: usize, may_copy: &mut usize) {
+        let large = self.iter().take(looks).filter(|entry| Frozen::is_needed_for(*entry));
+        for (key, bytes) in Vec::from_iter(large.map(|entry| (entry.key().to_vec(), entry.memory_usage()))) {
+            let Some((left, mut entry)) = may_copy.checked_sub(bytes).zip(self.table.get_mut(&key)) else {
+                continue;
+            };
+            *may_copy = left;
+            entry.update(|entry| {
+                let copy = Entry::new(&key, entry.view().value().copy(), entry.expire_at());
+                copy.set_clock(entry.clock());
+                *entry = copy;
+            });
+        }
     }
 
     /// All entries.
