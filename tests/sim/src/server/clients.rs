@@ -73,17 +73,19 @@ impl Client {
         };
         let answers = exchange(self.world, &mut connection, requests, self.pace).await;
         let moves = self.world.history.borrow().moves.len();
+        let (source, imports) = (connection.process, self.world.imports.get());
         if !answers.contains(&Answer::Lost) {
             self.connections.insert(node, connection);
         }
         for (request, answer) in requests.iter().zip(&answers) {
             if let (Answer::Ask(node), false) = (answer, matches!(request.operation, Operation::Watched(_))) {
                 // An ASK holds for one move. A node that imports the slot again takes a write for a key that it lacks, and
-                // MIGRATE with REPLACE then overwrites that.
+                // MIGRATE with REPLACE then overwrites that. After a crash of the source, the move begins anew.
                 let is_current = || {
                     let history = self.world.history.borrow();
                     let mut later = history.moves[moves..].iter().filter(|moved| moved.is_key_by_key);
-                    !later.any(|moved| contains(&moved.slots, self.slot(request.record)))
+                    let is_repeated = source.exit().is_some() && self.world.imports.get() > imports;
+                    !is_repeated && !later.any(|moved| contains(&moved.slots, self.slot(request.record)))
                 };
                 self.send_after(*node, "ASKING", *request, is_current).await;
             }

@@ -184,6 +184,7 @@ async fn advance(
         return None;
     }
     let source = views.iter().find(|view| view.owns(slot))?;
+    world.imports.set(world.imports.get() + 1);
     set(target.node, "IMPORTING", &source.myself.id).await?;
     set(source.node, "MIGRATING", master).await?;
     for database in 0..world.setup.databases {

@@ -28,6 +28,8 @@ pub struct World {
     pub routes: RefCell<BTreeMap<u16, Node>>,
     /// The operator is moving a slot key by key, or changing the number of cores. These are done one at a time.
     pub is_resharding: Cell<bool>,
+    /// How often the operator has sent CLUSTER SETSLOT IMPORTING.
+    pub imports: Cell<usize>,
     /// The machine that the clients write to, if the others are followers.
     pub master: Cell<usize>,
     /// The operator is changing the master. That is done one at a time as well.
@@ -48,6 +50,7 @@ impl World {
             group: Group::default(),
             routes: RefCell::default(),
             is_resharding: Cell::new(false),
+            imports: Cell::new(0),
             master: Cell::new(0),
             is_handing_over: Cell::new(false),
             orders: Cell::new(0),
