@@ -11,6 +11,7 @@ use store::DbIndex;
 
 use crate::LongReply;
 use crate::error::Error;
+use crate::replacements::Replacements;
 
 /// The classes of keyspace notifications (`notify-keyspace-events`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -120,7 +121,7 @@ pub struct Effects {
     /// Keys written, oldest first; recorded only while [`Effects::listening`].
     pub touched: Vec<KeyEvent>,
     /// Commands to propagate in place of the one that ran; recorded only while [`Effects::recording`].
-    pub propagate: Option<Vec<Vec<Bytes>>>,
+    pub propagate: Replacements,
     /// Set if the command blocks.
     pub block: Option<Block>,
     /// The part of the reply that is not written yet. The caller of the handler writes it.
@@ -188,11 +189,7 @@ impl Effects {
     /// buffer `value` is not copied.
     pub fn propagate_as(&mut self, command: &[&[u8]], value: Option<&Bytes>) {
         if self.recording {
-            let own = |word: &&[u8]| match value {
-                Some(value) if std::ptr::eq(&value[..], *word) => value.clone(),
-                _ => Bytes::copy_from_slice(word),
-            };
-            self.propagate.get_or_insert_default().push(command.iter().map(own).collect());
+            self.propagate.push(command, value);
         }
     }
 
@@ -205,7 +202,7 @@ impl Effects {
     /// Propagates nothing although the command changed something.
     pub fn propagate_nothing(&mut self) {
         if self.recording {
-            self.propagate.get_or_insert_default();
+            self.propagate.set();
         }
     }
 
@@ -233,8 +230,9 @@ impl Effects {
     pub fn reset(&mut self) {
         self.dirty = 0;
         self.touched.clear();
-        if self.propagate.is_some() || self.block.is_some() {
-            (self.propagate, self.block) = (None, None);
+        if self.propagate.is_set() || self.block.is_some() {
+            self.propagate.clear();
+            self.block = None;
         }
         self.databases = None;
         self.expired.clear();

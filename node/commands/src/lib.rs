@@ -16,6 +16,7 @@ mod effects;
 mod expiry;
 mod long_double;
 mod long_reply;
+mod replacements;
 mod scan;
 mod slot_keys;
 

@@ -57,8 +57,8 @@ impl Server {
             Err(error) => error.to_string(),
         };
         let own = if effects.dirty > 0 { vec![words.to_vec()] } else { Vec::new() };
-        let replaced = effects.propagate.map(|commands| {
-            commands.into_iter().map(|words| words.iter().map(|word| word.to_vec()).collect()).collect()
+        let replaced = effects.propagate.is_set().then(|| {
+            effects.propagate.iter().map(|words| words.map(|word| word.bytes().to_vec()).collect()).collect()
         });
         (text, replaced.unwrap_or(own))
     }

@@ -60,12 +60,11 @@ fn events(effects: &Effects) -> String {
 }
 
 fn propagated(effects: &Effects, line: &str) -> String {
-    let Some(commands) = &effects.propagate else {
+    if !effects.propagate.is_set() {
         return if effects.dirty > 0 { line.to_owned() } else { String::new() };
-    };
-    let text = |word: &bytes::Bytes| word.escape_ascii().to_string();
-    let words = |command: &Vec<bytes::Bytes>| command.iter().map(text).collect::<Vec<_>>().join(" ");
-    commands.iter().map(words).collect::<Vec<_>>().join("; ")
+    }
+    let text = |word: resp::Segment<'_>| word.bytes().escape_ascii().to_string();
+    Vec::from_iter(effects.propagate.iter().map(|words| Vec::from_iter(words.map(text)).join(" "))).join("; ")
 }
 
 #[test]

@@ -142,15 +142,24 @@ impl PropagationBatch {
     }
 
     /// Appends the bytes of one of its commands.
-    pub(super) fn copy(&self, command: &Command, out: &mut Reply) {
+    fn copy(&self, command: &Command, out: &mut Reply) {
         out.append_part(&self.bytes, command.start, command.end);
+    }
+
+    /// The same, with copies of large values.
+    pub(super) fn copy_flat(&self, command: &Command, out: &mut Vec<u8>) {
+        if let Some(plain) = self.bytes.as_plain() {
+            return out.extend_from_slice(&plain[command.start.0..command.end.0]);
+        }
+        let mut record = Reply::default();
+        self.copy(command, &mut record);
+        record.copy_to(out);
     }
 
     fn copies_for(&self, target: Targets) -> Vec<(Targets, DbIndex, Vec<u8>)> {
         let copy = |command: &Command| {
-            let (mut record, mut bytes) = (Reply::default(), Vec::new());
-            self.copy(command, &mut record);
-            record.copy_to(&mut bytes);
+            let mut bytes = Vec::new();
+            self.copy_flat(command, &mut bytes);
             (command.targets, command.db, bytes)
         };
         self.commands_for(target).map(copy).collect()

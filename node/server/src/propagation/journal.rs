@@ -17,7 +17,7 @@ use aof::{Digest, StreamPoint};
 use base::{Slot, key_slot};
 use cluster::SlotSet;
 use replication::{Merge, Ticket, Tie};
-use resp::{Reply, Segment};
+use resp::Segment;
 use runtime::allocator;
 use smallvec::SmallVec;
 
@@ -37,7 +37,7 @@ pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
 struct Record {
     bytes: Vec<u8>,
     /// The step, the databases, the length and the marks of each command of a share, or of each run of batches.
-    runs: Vec<(u64, DatabaseSpan, usize, Targets)>,
+    runs: SmallVec<[(u64, DatabaseSpan, usize, Targets); 2]>,
     /// Its commands need MULTI and EXEC if the transaction has several.
     is_atomic: bool,
     /// It has more than messages.
@@ -225,17 +225,16 @@ impl Journal {
 
     /// Adds a batch to the share in a transaction.
     pub(super) fn add_to_share(&mut self, batch: &PropagationBatch) {
-        let (mut bytes, share) = (Reply::default(), &mut self.share);
-        share.is_change |= batch.commands_for(CHANGE).next().is_some();
-        for command in batch.commands_for(PROCESS_REPLICAS) {
-            let (before, span) = (bytes.len(), DatabaseSpan { first: command.db, last: command.db });
-            batch.copy(command, &mut bytes);
-            allocator::uncounted(|| {
-                share.runs.push((command.step, span, bytes.len() - before, command.targets))
-            });
-            share.is_atomic |= !batch.is_independent();
-        }
-        allocator::uncounted(|| bytes.copy_to(&mut share.bytes));
+        let Record { bytes, runs, is_atomic, is_change } = &mut self.share;
+        *is_change |= batch.commands_for(CHANGE).next().is_some();
+        allocator::uncounted(|| {
+            for command in batch.commands_for(PROCESS_REPLICAS) {
+                let (before, span) = (bytes.len(), DatabaseSpan { first: command.db, last: command.db });
+                batch.copy_flat(command, bytes);
+                runs.push((command.step, span, bytes.len() - before, command.targets));
+                *is_atomic |= !batch.is_independent();
+            }
+        });
     }
 
     /// Ends the share. With a ticket, the other cores wait for it even if it is empty.

@@ -206,7 +206,7 @@ impl Propagation {
             effects.expired.iter().for_each(|key| self.unsettled.add(Some(key_slot(key))));
             if effects.databases.is_some() {
                 self.unsettled.add(None);
-            } else if effects.dirty > 0 || effects.propagate.is_some() {
+            } else if effects.dirty > 0 || effects.propagate.is_set() {
                 _ = command.each_key(args, &mut |at| self.unsettled.add(Some(key_slot(args[at]))));
             }
         }
@@ -228,16 +228,11 @@ impl Propagation {
         }
         let marks =
             DROPS_INDEXES * u8::from(effects.databases.is_some_and(|change| change.drops_indexes(db)));
-        match effects.propagate.take() {
-            Some(commands) => {
-                commands
-                    .iter()
-                    .for_each(|words| self.add(db, words.iter().map(Segment::Blob), targets, marks));
-            }
-            None if effects.dirty > 0 || effects.databases.is_some() => {
-                self.add(db, args.segments(), targets, marks)
-            }
-            None => {}
+        if effects.propagate.is_set() {
+            effects.propagate.iter().for_each(|words| self.add(db, words, targets, marks));
+            effects.propagate.clear();
+        } else if effects.dirty > 0 || effects.databases.is_some() {
+            self.add(db, args.segments(), targets, marks);
         }
         self.journal.is_muted = was_muted;
     }

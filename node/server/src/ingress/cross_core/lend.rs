@@ -164,7 +164,7 @@ fn propagate_result(core: &mut Core, request: Request<'_>, key: &[u8]) {
     if !effects.recording || effects.dirty == 0 && effects.owners_part.is_none() {
         return;
     }
-    let (command, has_own_commands) = (request.command, effects.propagate.is_some());
+    let (command, has_own_commands) = (request.command, effects.propagate.is_set());
     let moves = command.cross_core == CrossCore::Lend(Lend::Move) && !command.has(table::BLOCKING);
     // A pattern can match a field that has expired here, but is not deleted.
     if (moves || !has_own_commands)
