@@ -13,8 +13,10 @@ use crate::process::resident::Resident;
 /// Free pages are returned from this waste on, in bytes and in percent, whatever the directives say.
 const PURGE_FROM: (u64, u32) = (4 << 20, 10);
 
-/// A round is worth repeating if it has removed one part in so many of the waste.
+/// A round is worth repeating if it has removed one part in so many of the waste, and more than the buffers that a busy
+/// process frees and allocates again anyway.
 const USEFUL_PART: u64 = 16;
+const USEFUL_BYTES: usize = 1 << 20;
 
 /// The pause after a useless round, in ms, and how often further ones double it.
 const PAUSE_MS: usize = 1000;
@@ -96,7 +98,8 @@ impl Trigger {
 
     /// A round has ended that began with the waste `before`.
     pub(super) fn round_ended(&mut self, before: Waste, after: Waste, now_ms: u64) {
-        if after.bytes < before.bytes - before.bytes / USEFUL_PART {
+        let useful = (before.bytes / USEFUL_PART).max(probe::limit(USEFUL_BYTES, 0) as u64);
+        if after.bytes + useful < before.bytes {
             (self.floor, self.useless, self.pause_until_ms) = (0, 0, 0);
         } else {
             self.floor = after.bytes;
@@ -121,6 +124,14 @@ mod tests {
         let config = Config::default().defrag;
         assert_eq!([5, 10, 55, 100, 900].map(|percent| waste(percent).effort(&config)), [1, 1, 13, 25, 25]);
         assert_eq!([9, 10].map(|percent| waste(percent).needs_walk(&config)), [false, true]);
+    }
+
+    #[test]
+    fn a_few_free_buffers_do_not_repeat_a_round() {
+        let (config, mut trigger) = (Config::default().defrag, Trigger::default());
+        let [before, after] = [7000, 6300].map(|kilobytes| Waste { used: 10 << 20, bytes: kilobytes << 10 });
+        trigger.round_ended(before, after, 0);
+        assert!(!trigger.fires(before, &config, (1, 0), 100));
     }
 
     #[test]
