@@ -314,11 +314,13 @@ impl Node {
             && self.inbound.is_none()
     }
 
-    /// Whether it has an address, and is reachable or owns slots.
+    /// Whether it has an address, and is reachable or owns slots. A failed owner needs no address: a replica that has missed
+    /// the FAIL packet depends on the reports.
     pub(crate) fn is_worth_gossip(&self) -> bool {
         let is_being_dialed = self.is_wanted && !self.is_unreachable();
-        !self.flags.has(Flags::HANDSHAKE.with(Flags::NOADDR))
-            && (self.link.is_some() || is_being_dialed || self.sibling || !self.slots.is_empty())
+        self.is_failed() && !self.slots.is_empty()
+            || !self.flags.has(Flags::HANDSHAKE.with(Flags::NOADDR))
+                && (self.link.is_some() || is_being_dialed || self.sibling || !self.slots.is_empty())
     }
 
     /// Whether this is the local node.

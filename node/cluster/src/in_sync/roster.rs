@@ -23,6 +23,25 @@ pub struct Roster {
     pub source: Option<(String, u16)>,
 }
 
+impl Node {
+    /// Whether this is a new member at the address of `old`, which is silent.
+    fn takes_place_of(&self, old: &Node) -> bool {
+        let has_its_host = match old.hostname.is_empty() {
+            true => self.address.ip == old.address.ip,
+            false => self.hostname == old.hostname,
+        };
+        // The times tell nothing to the new member itself, or to one that knows `old` only from gossip.
+        let is_new = !self.is_myself() && self.created > old.data_received
+            || !self.is_voter() && (old.ping_sent != 0 || old.is_unreachable());
+        let is_there = self.is_myself() || self.has_sent_packet && !self.is_unreachable();
+        has_its_host
+            && self.address.ports.bus == old.address.ports.bus
+            && is_new
+            && is_there
+            && !old.is_myself()
+    }
+}
+
 impl Cluster {
     /// The newest roster that this node knows.
     pub fn roster(&self) -> &Roster {
@@ -83,7 +102,7 @@ impl Cluster {
         if !self.config.is_group || !self.myself().serves_slots() || self.in_sync.is_whole.is_none() {
             return;
         }
-        for node in self.nodes.select(|node| self.is_displaced(node)) {
+        for node in self.nodes.select(|node| self.is_displaced(node) && !self.may_be_outvoted()) {
             let id = self.nodes[node].id;
             self.log_notice(format!("Removing the member {id}, because a new one has its address."));
             self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
@@ -104,22 +123,30 @@ impl Cluster {
         self.end_deadlock(now);
     }
 
+    /// Whether the voters that are not known to follow this master can have elected another. It could not give way to a
+    /// winner that it has removed.
+    fn may_be_outvoted(&self) -> bool {
+        let is_loyal = |id: &&NodeId| self.find_node(**id).is_some_and(|node| self.is_on_my_side(node));
+        self.roster().voters.iter().filter(|id| !is_loyal(id)).count() >= self.quorum()
+    }
+
+    fn is_on_my_side(&self, node: &Node) -> bool {
+        node.is_myself() || node.master == Some(self.me) && node.has_sent_packet && !node.is_unreachable()
+    }
+
     /// Whether a member has come back without its files, and so with another ID.
     fn is_displaced(&self, old: &Node) -> bool {
-        let has_its_place = |new: &Node| match old.hostname.is_empty() {
-            true => new.address == old.address,
-            false => new.hostname == old.hostname && new.address.ports.bus == old.address.ports.bus,
-        };
-        let is_new =
-            |new: &Node| new.created > old.data_received && new.has_sent_packet && !new.is_unreachable();
-        old.is_unreachable() && self.nodes().any(|new| is_new(new) && has_its_place(new))
+        old.is_unreachable() && self.nodes().any(|new| new.takes_place_of(old))
     }
 
     /// A new member votes once it has the data. Until then, its failure must not cost the majority.
     fn deserves_seat(&self, node: &Node) -> bool {
         let is_complete = node.offset > 0 || self.contribution_of(node) == Some(Contribution::Vote);
-        let follows = node.master == Some(self.me) && node.has_sent_packet && !node.is_unreachable();
-        !node.is_voter() && (node.is_myself() || follows && is_complete)
+        // Its former ID goes first. Of two voters with one address, a later master could not tell the new one.
+        !node.is_voter()
+            && self.is_on_my_side(node)
+            && (node.is_myself() || is_complete)
+            && !self.nodes().any(|old| old.is_voter() && node.takes_place_of(old))
     }
 
     /// Votes for a candidate that has fallen silent stay open, and no set of this master is accepted. A later election
