@@ -115,6 +115,9 @@ impl Cluster {
 
     /// Runs the next step of a failover if the master has failed or a manual failover is ready.
     pub(crate) fn continue_failover(&mut self, now: u64) {
+        if let Some(rival) = self.failed_candidate() {
+            return self.continue_reelection(rival, now);
+        }
         let manual = self.manual.can_start(now);
         let is_due = |master: &NodeIndex| manual || (self.is_willing() && self.nodes[*master].is_failed());
         let Some(master) = self.myself().master.filter(is_due) else { return self.election.forget() };
@@ -166,6 +169,20 @@ impl Cluster {
             self.ask_for_votes(master, manual, now);
         } else {
             self.log_obstacle(Obstacle::WaitingVotes, now);
+        }
+    }
+
+    /// See `in_sync::reelection`.
+    fn continue_reelection(&mut self, rival: NodeId, now: u64) {
+        let is_won = |b: &&Ballot| self.has_majority(b) && b.epoch > self.myself().config_epoch;
+        if let Some(epoch) = self.election.ballots.last().filter(is_won).map(|ballot| ballot.epoch) {
+            self.election.forget();
+            self.win_reelection(epoch, now);
+        } else if now >= self.election.due && self.nodes.count(Count::ReachableVoters) > self.quorum() {
+            let due = now + self.config.node_timeout.max(MIN_ELECTION_MS);
+            self.election = Election { due, ..Election::default() };
+            self.open_ballot(self.me);
+            self.ask_for_reelection(rival);
         }
     }
 
@@ -355,11 +372,13 @@ impl Cluster {
         let epoch = self.take_epoch(place, if self.config.standard_elections { 1 } else { firsts.len() });
         let awaited =
             self.nodes().filter(|node| node.is_voter() && !node.is_myself()).map(|node| node.id).collect();
+        // The vote of a master may have passed to the node that it stands against.
+        let has_vote = self.myself().is_voter() && master != self.me;
         self.election.ballots.push(Ballot {
             epoch,
             awaited,
             // It takes this vote back by giving up the ballot.
-            votes: self.myself().is_voter().then(|| self.my_id()).into_iter().collect(),
+            votes: has_vote.then(|| self.my_id()).into_iter().collect(),
             witnesses: BTreeMap::new(),
             quorum: self.quorum(),
             contested: false,

@@ -62,7 +62,7 @@ impl Cluster {
             | own_flag::KEEPS_SETS
             | (u8::from(is_unready) * own_flag::UNREADY)
             | (u8::from(self.stands_in(self.myself())) * own_flag::STANDS_IN)
-            | (u8::from(self.election.has_ballots()) * own_flag::STANDS)
+            | (u8::from(self.election.has_ballots() && self.myself().is_replica()) * own_flag::STANDS)
             | (u8::from(self.has_doubts()) * own_flag::DOUBTS)
     }
 

@@ -92,8 +92,8 @@ impl Cluster {
         self.expire_manual_failover(now);
         if self.myself().is_replica() {
             self.continue_manual_failover();
-            self.continue_failover(now);
         }
+        self.continue_failover(now);
         self.health.elections_expected = false;
         self.todo.update_state |= !self.is_ok() || self.nodes.count(Count::FailedOwners) > 0;
         next_ping

@@ -35,7 +35,7 @@ impl UsedEpochs {
         UsedEpochs { all_up_to: epoch, later: BTreeSet::new() }
     }
 
-    fn contains(&self, epoch: u64) -> bool {
+    pub(crate) fn contains(&self, epoch: u64) -> bool {
         epoch <= self.all_up_to || self.later.contains(&epoch)
     }
 
@@ -67,6 +67,20 @@ impl Cluster {
             self.tell_of_exclusion(candidate);
             return self.log_routine_warning(format!("Failover auth denied to {label} {reason}"));
         }
+        if let Some(master) = self.nodes[candidate].master {
+            self.vote_unless_outdated(candidate, master, request, now);
+        }
+    }
+
+    /// Votes for `candidate` to replace `master`, unless it asks for slots that have a newer owner.
+    pub(crate) fn vote_unless_outdated(
+        &mut self,
+        candidate: NodeIndex,
+        master: NodeIndex,
+        request: &Header,
+        now: u64,
+    ) {
+        let (epoch, label) = (request.current_epoch, self.nodes[candidate].label());
         if let Some((slot, owner)) = self.outdated_claim(candidate, request) {
             let (epoch, asked) = (self.nodes[owner].config_epoch, request.config_epoch);
             let reason = format!(": slot {slot} epoch ({epoch}) > reqEpoch ({asked})");
@@ -75,14 +89,14 @@ impl Cluster {
             return self.send_update(candidate, owner);
         }
         // In a group, a candidate votes too.
-        self.todo.announce |= self.election.has_ballots();
-        self.election.forget();
+        if self.config.is_group {
+            self.todo.announce |= self.election.has_ballots();
+            self.election.forget();
+        }
         self.used_epochs.insert(epoch);
         self.last_vote_epoch = self.last_vote_epoch.max(epoch);
-        if let Some(master) = self.nodes[candidate].master {
-            self.nodes[master].vote = Some(Box::new(Vote { candidate: request.sender, epoch, at: now }));
-            self.note_vote(candidate, master, epoch);
-        }
+        self.nodes[master].vote = Some(Box::new(Vote { candidate: request.sender, epoch, at: now }));
+        self.note_vote(candidate, master, epoch);
         self.todo.request_save(Save::Promise);
         // With a newer epoch in the header, the candidate could take this for a vote in a later ballot.
         self.send_to(candidate, self.packet_with(0, Body::AuthAck, |header| header.current_epoch = epoch));

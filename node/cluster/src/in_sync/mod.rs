@@ -11,6 +11,7 @@
 //! - `voter`: the side of the other nodes, which store the sets of all shards.
 //! - `succession`: the set also tells which node is the master of its shard.
 //! - `witnesses`: the votes of a voter that is being replaced itself.
+//! - `reelection`: how a master goes on when its replica has failed during an election.
 //! - `roster`: in a group, the set also names the voters.
 //! - This file: the replica's side, and the messages.
 //!
@@ -18,6 +19,7 @@
 //! PacificA (Lin et al., 2008) keep such a set in a separate service. Here the voters are that service.
 
 mod proposal;
+mod reelection;
 mod roster;
 mod set;
 mod succession;
@@ -60,6 +62,8 @@ mod kind {
     pub const WITNESSED: u8 = 5;
     /// The sender is the master of a group, and cannot have its set accepted.
     pub const DEADLOCK: u8 = 6;
+    /// The sender is a master, and asks for a vote to replace this node, which may have won an election against it.
+    pub const REELECTION: u8 = 7;
 }
 
 /// What a node knows about in-sync sets.
@@ -165,6 +169,7 @@ impl Cluster {
             kind::PROPOSAL => self.proposal_received(sender, header, text),
             kind::STORED | kind::ACCEPTED => self.answer_received(sender, kind == kind::ACCEPTED, text),
             kind::DEADLOCK => self.deadlock_reported(sender),
+            kind::REELECTION => self.reelection_requested(sender, header, text),
             kind::NEWS => self.news_received(sender, text),
             kind::CANDIDACY => self.candidacy_received(sender, header, text),
             kind::WITNESSED => text.parse().ok().map(|epoch| self.witness_received(header.sender, epoch)),

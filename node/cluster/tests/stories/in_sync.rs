@@ -106,6 +106,49 @@ fn a_voter_does_not_let_a_master_drop_the_replica_that_it_has_voted_for() {
     assert_eq!((awaited(&net), is_master(&net, 3)), (0, false), "the candidate has given up");
 }
 
+/// Node 3 has won an election against master 0, and was killed before anybody heard of that.
+fn after_an_unheard_win() -> Net {
+    let mut net = cluster(3, &[3]);
+    net.doomed = Some(3);
+    net.ok(3, "failover");
+    net.advance(200);
+    assert!(is_master(&net, 0) && is_master(&net, 3));
+    net.doomed = None;
+    keep(&mut net, &[]);
+    net
+}
+
+#[test]
+fn a_master_is_elected_again_if_its_replica_fails_during_its_election() {
+    let mut net = after_an_unheard_win();
+    net.silent.extend([2, 5]);
+    net.advance(10_000);
+    assert_eq!(awaited(&net), 1, "nodes 2 and 3 may be a majority too");
+    net.silent.clear();
+    net.advance(10_000);
+    assert_eq!(awaited(&net), 0);
+    restart(&mut net, 3, true);
+    net.advance(5000);
+    assert!(is_master(&net, 0) && !is_master(&net, 3) && !has_open_votes(&net));
+}
+
+#[test]
+fn a_master_is_not_elected_again_if_the_winner_has_gone_on_without_it() {
+    let mut net = after_an_unheard_win();
+    net.advance(3000);
+    net.silent = [0, 1].into();
+    restart(&mut net, 3, true);
+    net.advance(500);
+    net.with(3, |node, now| node.keep_in_sync([].into(), now));
+    assert_eq!(net.nodes[3].awaited_replicas(), Some(&[].into()));
+    net.kill(3);
+    net.silent = [2, 5].into();
+    net.advance(5000);
+    net.silent.clear();
+    net.advance(20_000);
+    assert!(!is_master(&net, 0) && !net.logged(0, "Elected again"));
+}
+
 #[test]
 fn a_new_voter_knows_the_sets_that_its_predecessor_has_accepted() {
     let mut net = cluster(3, &[3]);

@@ -1,0 +1,66 @@
+//! Lets a master go on whose replica has failed during its election.
+//!
+//! Nobody knows whether that replica has won, so the votes for it stay open, and no set of the master is accepted. The master
+//! therefore assumes that it has won, and stands to replace it like an in-sync replica: without a vote of its own. A winner
+//! replies only after a majority has stored its first set. So either one of the voters has that set and sends it instead of a
+//! vote, or the winner has acknowledged nothing, and the new votes keep it from doing so.
+//!
+//! The master asks no `witnesses`, so a vote that needs one does not count. A group has `end_deadlock` instead.
+
+use base::NodeId;
+
+use super::kind;
+use super::set::{self, InSyncSet, Version};
+use crate::node::{Node, NodeIndex};
+use crate::state::Cluster;
+use crate::voting::UsedEpochs;
+use crate::wire::Header;
+
+impl Cluster {
+    /// The failed replica whose open votes hold up the set of this master, if this master may stand against it.
+    pub(crate) fn failed_candidate(&self) -> Option<NodeId> {
+        let is_stuck = self.awaits_acceptance() && !self.config.is_group && !self.manual.in_progress();
+        let set = self.set_of(self.me).filter(|set| is_stuck && set.master == self.my_id())?;
+        let (vote, _) = self.in_sync.open_votes.iter().find(|(vote, epoch)| {
+            vote.master == set.master
+                && **epoch > set.version.epoch
+                && self.find_node(vote.candidate).is_some_and(Node::is_failed)
+        })?;
+        (self.myself().serves_slots() && self.is_in_sync() && !self.may_be_stale()).then_some(vote.candidate)
+    }
+
+    /// Asks for votes in the current epoch.
+    pub(crate) fn ask_for_reelection(&mut self, rival: NodeId) {
+        self.send_in_sync(&self.nodes.select(Node::is_voter), kind::REELECTION, &rival.to_string());
+    }
+
+    pub(super) fn reelection_requested(
+        &mut self,
+        master: NodeIndex,
+        request: &Header,
+        rival: &str,
+    ) -> Option<()> {
+        let rival = self.find_by_text(rival).filter(|rival| self.same_shard(*rival, master))?;
+        if !self.is_master_by_set(master) {
+            self.send_in_sync(&[master], kind::NEWS, &set::news(self.set_of(master), []));
+        } else if self.myself().is_voter() && !self.used_epochs.contains(request.current_epoch) {
+            self.vote_unless_outdated(master, rival, request, self.clock);
+        }
+        Some(())
+    }
+
+    /// Makes a set that is newer than the open votes, and than any set of their winner.
+    pub(crate) fn win_reelection(&mut self, epoch: u64, now: u64) {
+        let Some(set) = self.set_of(self.me).cloned() else { return };
+        self.log_notice(format!(
+            "Elected again in epoch {epoch}, because my replica has failed during its election."
+        ));
+        self.nodes[self.me].config_epoch = epoch;
+        // The replica may have cast this shard's vote in any epoch so far.
+        self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
+        let replicas = set.replicas.clone();
+        self.store_set(InSyncSet { version: Version { epoch, serial: 0 }, ..set });
+        self.propose(replicas, now);
+        self.broadcast_pong(now);
+    }
+}
