@@ -162,8 +162,8 @@ impl Host {
         self.with(|machine| {
             for (path, _) in machine.disk.all_files().into_iter().filter(|(path, _)| is_lost(path)) {
                 machine.disk.remove(&path, false).expect("the file is there");
-                _ = path.rsplit_once('/').map(|(directory, _)| machine.disk.remove(directory, true));
             }
+            machine.disk.remove_empty_directories();
             let faults = machine.disk.faults;
             machine.disk = machine.disk.copy();
             machine.disk.faults = faults;

@@ -345,7 +345,10 @@ impl Judge<'_> {
         }
         let lag = self.history.outage() + Duration::from_secs(1);
         let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
-        let may_be_stale = reading.source == Source::Master && self.may_have_former_owner() && is_fresh;
+        let is_of_replicas =
+            self.may_be_from_replica(reading) && self.history.without_slots.contains(&reading.node.machine);
+        let may_be_stale =
+            reading.source == Source::Master && (self.may_have_former_owner() || is_of_replicas) && is_fresh;
         self.loss(write).or(STALE_READ.when(may_be_stale)).or_else(|| self.absence_on_replica(reading, write))
     }
 

@@ -128,6 +128,8 @@ pub struct History {
     pub new_replicas: BTreeSet<usize>,
     /// The machines that have a master without a replica.
     pub lone_masters: BTreeSet<usize>,
+    /// The machines that had only replicas when the cluster was last at rest.
+    pub without_slots: BTreeSet<usize>,
     /// Why the function library may have been lost before the cluster was last at rest.
     pub library_loss: Option<Exception>,
 }

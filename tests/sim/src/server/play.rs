@@ -36,7 +36,8 @@ pub async fn play(plan: Plan) {
     fill(world).await;
     // The first data is safe only now, so nothing before can excuse its loss.
     let processes = world.history.take().processes;
-    world.history.replace(History { processes, ..History::default() });
+    let without_slots = (world.setup.shape == Shape::Pair).then_some(1).into_iter().collect();
+    world.history.replace(History { processes, without_slots, ..History::default() });
     faults::slow_down(world);
     kernel::note("the cluster is ready, and the steps begin");
     take_all(world, steps).await;

@@ -530,7 +530,8 @@ impl Pending {
                 _ if !is_earlier || write.outcome != Outcome::Applied => {}
                 Operation::Wait { .. } => {
                     let now = world.stamp();
-                    if write.replicated.is_none() {
+                    // If a replica has joined the shard, one that WAIT has not counted can be promoted.
+                    if write.replicated.is_none() && count > history.shard_changes {
                         (write.replicated, write.replicas) = (Some(now), count);
                     }
                     // If it has counted all followers, it is clear which. A process that has ended may count as well.

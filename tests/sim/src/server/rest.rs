@@ -177,6 +177,9 @@ pub async fn settle(world: &'static World) {
     let history = &mut *world.history.borrow_mut();
     history.forget_faults();
     history.library_loss = library_loss;
+    let has_slots =
+        |machine| views.iter().any(|view| view.node.machine == machine && !view.myself.slots.is_empty());
+    history.without_slots = (0..world.setup.machines).filter(|machine| !has_slots(*machine)).collect();
     let is_lone = |view: &&View| view.is_master() && !views.iter().any(|other| other.follows(view));
     history.lone_masters = views.iter().filter(is_lone).map(|view| view.node.machine).collect();
 }

@@ -57,7 +57,7 @@ exceptions! {
         OLD_TIME: "a key expires late after a stall or a step of the clock",
     }
     CURRENT {
-        STALE_READ: "a former owner still answers reads",
+        STALE_READ: "a former owner, or a process without slots, answers reads",
         EMPTY_REPLICA: "a replica serves reads before its first sync",
         REPLICA_IN_MOVE: "a replica serves a slot whose keys are leaving or arriving",
     }

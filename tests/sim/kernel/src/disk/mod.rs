@@ -147,6 +147,13 @@ impl Disk {
         files.map(|(path, inode)| (path, self.content(inode).len() as u64)).collect()
     }
 
+    /// Removes the directories without any file. Those at the top stay, because the operator has made them.
+    pub fn remove_empty_directories(&mut self) {
+        for (path, _) in self.walk().iter().rev().filter(|(path, _)| path.matches('/').count() > 1) {
+            _ = self.remove(path, true);
+        }
+    }
+
     /// A path of `inode`, for a trace.
     pub fn path_of(&self, inode: usize) -> String {
         self.walk()
