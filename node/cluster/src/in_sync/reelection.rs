@@ -55,6 +55,7 @@ impl Cluster {
         self.log_notice(format!(
             "Elected again in epoch {epoch}, because my replica has failed during its election."
         ));
+        self.stop_claiming_granted_slots();
         self.nodes[self.me].config_epoch = epoch;
         // The replica may have cast this shard's vote in any epoch so far.
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
