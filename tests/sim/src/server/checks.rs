@@ -130,7 +130,7 @@ impl Judge<'_> {
     fn due<'a>(&'a self, reading: &'a Reading) -> impl Iterator<Item = &'a Write> {
         self.books.writes_of(reading.record).filter(|write| match reading.source {
             Source::Replica => {
-                let is_on_all = write.replicas >= self.setup.replicas() + self.history.shard_changes;
+                let is_on_all = write.replicas >= self.setup.replicas() + self.history.shard_changes.len();
                 is_on_all && write.replicated.is_some_and(|at| at.tick < reading.sent.at.tick)
             }
             Source::Follower { machine, latest } => {

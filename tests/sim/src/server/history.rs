@@ -9,6 +9,7 @@ use kernel::Process;
 
 use super::books::Stamp;
 use super::tally::Exception;
+use super::topology::contains;
 
 /// A stretch of time. It ends at [`Span::OPEN`] while its end is not known.
 #[derive(Clone, Copy)]
@@ -122,8 +123,8 @@ pub struct History {
     pub has_clock_steps: bool,
     /// The keys that are not in the books. They may expire.
     pub other_keys: BTreeSet<String>,
-    /// How often a replica has gone to another shard.
-    pub shard_changes: usize,
+    /// For each replica that has joined another shard, the slots of that shard.
+    pub shard_changes: Vec<Vec<(u16, u16)>>,
     /// The machines of those that may not have synchronized yet.
     pub new_replicas: BTreeSet<usize>,
     /// The machines that have a master without a replica.
@@ -135,6 +136,13 @@ pub struct History {
 }
 
 impl History {
+    /// How many replicas may have joined the shards that have these `slots`.
+    pub fn joined_replicas(&self, slots: [u16; 2]) -> usize {
+        let is_in = |ranges: &[(u16, u16)]| slots.iter().any(|slot| contains(ranges, *slot));
+        let has_moved = self.moves.iter().any(|moved| is_in(&moved.slots));
+        self.shard_changes.iter().filter(|ranges| has_moved || is_in(ranges)).count()
+    }
+
     /// Forgets the faults from which the cluster has recovered, so that they excuse nothing new.
     pub fn forget_faults(&mut self) {
         let History { processes, moves, has_disk_errors, has_clock_steps, other_keys, shard_changes, .. } =

@@ -231,7 +231,7 @@ pub async fn change_shard(world: &'static World, dice: &mut Dice) -> Option<()> 
     let (replica, master) = (!choices.is_empty()).then(|| dice.pick(&choices))?;
     {
         let history = &mut *world.history.borrow_mut();
-        history.shard_changes += 1;
+        history.shard_changes.push(master.myself.slots.clone());
         history.new_replicas.insert(replica.node.machine);
         history
             .lone_masters

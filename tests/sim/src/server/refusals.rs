@@ -42,7 +42,7 @@ impl Judge<'_> {
         let (setup, history) = (self.setup, self.history);
         // A process none of whose masters has a replica may take it.
         let has_replicas =
-            history.disturbances() == 0 && !history.has_handovers && history.shard_changes == 0;
+            history.disturbances() == 0 && !history.has_handovers && history.shard_changes.is_empty();
         if setup.is_synchronous && !setup.allows_cross_slot && setup.cores > 1 && has_replicas {
             let record = &self.books.records[write.record];
             let is_allowed = setup.splits_commands && matches!(write.effect, Effect::Replace | Effect::Clear);

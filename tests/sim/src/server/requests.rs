@@ -523,7 +523,8 @@ impl Pending {
     /// Notes that WAIT or WAITAOF has counted the earlier writes of its connection.
     fn enter_wait(&self, world: &World, count: usize) {
         let (followers, history) = (world.followers(), world.history.borrow());
-        for write in &mut world.books.borrow_mut().writes {
+        let books = &mut *world.books.borrow_mut();
+        for write in &mut books.writes {
             let is_earlier =
                 write.sent.connection == self.sent.connection && write.sent.at.tick < self.sent.at.tick;
             match self.request.operation {
@@ -531,7 +532,8 @@ impl Pending {
                 Operation::Wait { .. } => {
                     let now = world.stamp();
                     // If a replica has joined the shard, one that WAIT has not counted can be promoted.
-                    if write.replicated.is_none() && count > history.shard_changes {
+                    let joined = history.joined_replicas(books.records[write.record].slots);
+                    if write.replicated.is_none() && count > joined {
                         (write.replicated, write.replicas) = (Some(now), count);
                     }
                     // If it has counted all followers, it is clear which. A process that has ended may count as well.
