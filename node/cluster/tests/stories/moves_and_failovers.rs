@@ -295,18 +295,19 @@ fn a_replica_does_not_reopen_a_migration_that_has_ended() {
 }
 
 #[test]
-fn a_stored_offer_is_read() {
+fn stored_offers_and_grants_are_read() {
     let (me, source) = ("a".repeat(40), "b".repeat(40));
     let text = format!(
         "{me} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99\n\
          {source} 127.0.0.1:7001@17001 master - 0 0 1 connected 100-16383\n\
-         vars currentEpoch 2 lastVoteEpoch 0 offeredSlots {source}:100-101,200-200\n"
+         vars currentEpoch 2 lastVoteEpoch 0 slotsOnceGranted 90-109 offeredSlots {source}:100-101,200-200\n"
     );
     let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
     assert_eq!(
         Vec::from_iter(Slot::all().filter(|slot| node.is_offered(*slot)).map(Slot::number)),
         [100, 101, 200]
     );
+    assert!(node.nodes_conf().contains(" slotsOnceGranted 90-99 "), "it owns only these");
 }
 
 /// Node 2 is cut off from the bus while a slot goes from node 0 to node 1, and then key by key to node 2.
