@@ -62,7 +62,7 @@ impl Protection {
 
 impl Cluster {
     /// The set that this node has made as the master.
-    fn own_set(&self) -> Option<&InSyncSet> {
+    pub(super) fn own_set(&self) -> Option<&InSyncSet> {
         self.in_sync.sets.get(&self.myself().shard_id).filter(|set| set.master == self.my_id())
     }
 

@@ -10,7 +10,7 @@
 use base::NodeId;
 
 use super::kind;
-use super::set::{self, InSyncSet, Version};
+use super::set::{self, InSyncSet, OpenVote, Version};
 use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
 use crate::voting::UsedEpochs;
@@ -29,6 +29,18 @@ impl Cluster {
         (self.myself().serves_slots() && self.is_in_sync() && !self.may_be_stale()).then_some(vote.candidate)
     }
 
+    /// Sends `master` the open votes for such replicas. It may have missed their election.
+    pub(super) fn tell_of_failed_candidates(&mut self, master: NodeIndex) {
+        let votes = self.in_sync.open_votes.iter().filter(|(vote, _)| {
+            vote.master == self.nodes[master].id
+                && self.find_node(vote.candidate).is_some_and(Node::is_failed)
+        });
+        let news = set::news([], votes);
+        if !news.is_empty() && !self.config.is_group {
+            self.send_in_sync(&[master], kind::NEWS, &news);
+        }
+    }
+
     /// Asks for votes in the current epoch.
     pub(crate) fn ask_for_reelection(&mut self, rival: NodeId) {
         self.send_in_sync(&self.nodes.select(Node::is_voter), kind::REELECTION, &rival.to_string());
@@ -43,10 +55,18 @@ impl Cluster {
         let rival = self.find_by_text(rival).filter(|rival| self.same_shard(*rival, master))?;
         if !self.is_master_by_set(master) {
             self.send_in_sync(&[master], kind::NEWS, &set::news(self.set_of(master), []));
-        } else if self.myself().is_voter() && !self.used_epochs.contains(request.current_epoch) {
+        } else if self.was_voter_before(rival) && !self.used_epochs.contains(request.current_epoch) {
             self.vote_unless_outdated(master, rival, request, self.clock);
         }
         Some(())
+    }
+
+    /// Whether this node has had its vote since before the election of `rival`. A later voter may owe it to the master in
+    /// doubt, while its predecessor makes a majority with `rival`.
+    fn was_voter_before(&self, rival: NodeIndex) -> bool {
+        let since = self.own_set().map_or(self.myself().config_epoch, |set| set.version.epoch);
+        let mut votes = self.in_sync.open_votes.range(OpenVote::all_for(self.nodes[rival].id));
+        self.myself().is_voter() && votes.all(|(_, epoch)| since < *epoch)
     }
 
     /// Makes a set that is newer than the open votes, and than any set of their winner.

@@ -94,6 +94,7 @@ impl Cluster {
         let (doubted, is_contested) = (self.doubted_masters(), self.has_vote_against(known));
         if is_contested {
             probe::mark(Mark::InSyncSetMeetsVote);
+            self.tell_of_failed_candidates(sender);
         }
         let is_current = !is_contested && self.outdated_claim(sender, header).is_none();
         match self.myself().is_voter() && is_current {

@@ -133,6 +133,19 @@ fn a_master_is_elected_again_if_its_replica_fails_during_its_election() {
 }
 
 #[test]
+fn a_master_that_has_missed_that_election_learns_of_it_from_the_voters() {
+    let mut net = cluster(3, &[3]);
+    (net.doomed, net.silent) = (Some(3), [0].into());
+    net.ok(3, "failover force");
+    net.advance(200);
+    assert!(is_master(&net, 3));
+    net.silent.clear();
+    keep(&mut net, &[]);
+    net.advance(10_000);
+    assert_eq!(awaited(&net), 0);
+}
+
+#[test]
 fn a_master_is_not_elected_again_if_the_winner_has_gone_on_without_it() {
     let mut net = after_an_unheard_win();
     net.advance(3000);
