@@ -24,6 +24,8 @@ struct Taken {
     from_my_master: usize,
     /// Whether the claimer claims slots that this node has imported from it.
     contested: bool,
+    /// Whether it has taken a slot of this node that was not on its way within the shard.
+    is_unasked: bool,
 }
 
 impl Cluster {
@@ -69,6 +71,8 @@ impl Cluster {
         let mut taken = Taken::default();
         // While slots move, each claim differs from the last in one slot of thousands.
         let new = without(claimed, &self.claims_of(claimer));
+        // A second master of the shard, which can take slots too, has some already.
+        let may_be_successor = self.same_shard(claimer, self.me) && new == *claimed;
         // If it has been replaced, its other claims are outdated too.
         let owners =
             slots_of(&new).filter_map(|slot| self.slots.owner(slot)).filter(|owner| *owner != claimer);
@@ -95,6 +99,9 @@ impl Cluster {
         // A replica claims nothing, so it would keep them for ever, with the epoch of its master.
         let left: Vec<Slot> = self.slots_left_with_replicas(claimer).collect();
         left.into_iter().for_each(|slot| _ = self.slots.not_claimed.insert(slot));
+        if may_be_successor && taken.is_unasked {
+            self.leave_granted_slots();
+        }
         // The new epoch of a master that has been replaced would take all slots from its successor.
         if taken.contested && !self.may_be_replaced() {
             self.bump_epoch();
@@ -141,6 +148,7 @@ impl Cluster {
             self.slots.importing.insert(slot, claimer);
         } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
+            taken.is_unasked |= owner == Some(self.me) && !self.is_granted_within_shard(slot);
         }
         if owner == Some(my_master) {
             taken.from_my_master += 1;
@@ -357,9 +365,6 @@ impl Cluster {
         taken: Taken,
     ) {
         let same_shard = self.same_shard(claimer, self.me);
-        if same_shard && taken.from_me.iter().any(|slot| !self.is_granted_to(*slot, claimer)) {
-            self.leave_granted_slots();
-        }
         let claimed_count = slots_of(claimed).count();
         let emptied = taken.from_my_master > 0 && self.nodes[my_master].slots.is_empty()
             || self.is_overtaken(claimer, epoch);

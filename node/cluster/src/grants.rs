@@ -24,6 +24,7 @@ use crate::node::{Node, NodeIndex};
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
 use crate::state::Cluster;
+use crate::wire::{Extension, Heartbeat};
 
 /// How long a source waits for the target's claim before it stops claiming the slots itself, ms.
 const CLAIM_WAIT_MS: u64 = 500;
@@ -67,6 +68,20 @@ impl Cluster {
         self.finish(now);
     }
 
+    /// Whether the first heartbeat of `sender` as a master shows that it has replaced this node, and has slots in doubt. If
+    /// these are all, no claim will show it. Where there is an in-sync set, that alone tells.
+    pub(crate) fn is_doubting_successor(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
+        let (node, myself) = (&self.nodes[sender], self.myself());
+        node.master == Some(self.me)
+            && node.has_doubts
+            && node.config_epoch > myself.config_epoch
+            && !self.has_in_sync_set()
+            && beat
+                .extensions
+                .iter()
+                .any(|one| matches!(one, Extension::ShardId(id) if *id == myself.shard_id))
+    }
+
     /// Called when a replica has replaced this master. It does not claim the slots that are in doubt for it, and this node
     /// must not go on serving them. Nor may this node defend its imports, which the successor may have given back.
     pub(crate) fn leave_granted_slots(&mut self) {
@@ -92,9 +107,10 @@ impl Cluster {
         self.slots.grants.iter().any(|grant| grant.slots.contains(slot))
     }
 
-    /// Whether `node` may take `slot` by a grant.
-    pub(crate) fn is_granted_to(&self, slot: Slot, node: NodeIndex) -> bool {
-        self.slots.grants.iter().any(|grant| grant.to == self.nodes[node].id && grant.slots.contains(slot))
+    /// Whether `slot` is granted to a second master of this shard.
+    pub(crate) fn is_granted_within_shard(&self, slot: Slot) -> bool {
+        let grants = self.slots.grants.iter().filter(|grant| grant.slots.contains(slot));
+        grants.filter_map(|grant| self.nodes.find(grant.to)).any(|to| self.same_shard(to, self.me))
     }
 
     /// Whether `slot` is granted until the grant lapses.

@@ -232,6 +232,9 @@ impl Cluster {
             }
             // Once it has slots, a FAIL from its time as a replica would stay and take the cluster down.
             self.reachable_again(sender, now);
+            if self.is_doubting_successor(sender, beat) {
+                self.leave_granted_slots();
+            }
         }
         self.update_role(sender, header);
         let is_news = was_replica || self.has_new_claims(sender, header.slots);

@@ -27,12 +27,6 @@ impl Cluster {
     pub(crate) fn update_role(&mut self, sender: NodeIndex, header: &Header) {
         self.siblings.unknown_masters.remove(&header.sender);
         let Some(master_id) = header.master else {
-            // A successor that doubts all slots of this node takes none of them.
-            let node = &self.nodes[sender];
-            let is_newer = header.config_epoch > self.myself().config_epoch;
-            if node.master == Some(self.me) && node.has_doubts && is_newer {
-                self.leave_granted_slots();
-            }
             self.set_as_master(sender);
             return self.attach_waiting_siblings(sender);
         };

@@ -393,16 +393,43 @@ fn a_target_that_was_replaced_does_not_defend_a_slot_that_its_successor_has_give
 
 #[test]
 fn a_move_between_two_masters_of_a_shard_is_no_failover() {
-    let mut net = Net::cluster(3, 0);
-    let [own, other] = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
-    let texts = net.nodes.iter().map(|node| node.nodes_conf().replace(&other, &own)).enumerate();
-    let nodes = texts.map(|(i, text)| Cluster::load(&text, config(i), Random::from_number(1), net.now));
-    net = Net::of(nodes.map(Result::unwrap).collect(), net.now);
-    net.advance(3000);
-    let ([slot], all) = (first_slot(&net, 0), net.nodes[0].myself().slots.clone());
+    for way in ["grant", "restart", "setslot"] {
+        let mut net = Net::cluster(3, 0);
+        let [own, other] = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
+        let texts = net.nodes.iter().map(|node| node.nodes_conf().replace(&other, &own)).enumerate();
+        let nodes = texts.map(|(i, text)| Cluster::load(&text, config(i), Random::from_number(1), net.now));
+        net = Net::of(nodes.map(Result::unwrap).collect(), net.now);
+        net.advance(3000);
+        let ([slot], all) = (first_slot(&net, 0), net.nodes[0].myself().slots.clone());
+        net.with(0, |node, now| node.prepare_grant(&all, now));
+        net.silent.insert(2);
+        if way == "setslot" {
+            net.ok(2, &format!("setslot {slot} node {}", net.id(2)));
+            net.command(2, "bumpepoch").unwrap();
+        } else {
+            grant_and_take(&mut net, &[slot], 0, 2);
+        }
+        if way == "restart" {
+            net.kill(0);
+            net.restart(0);
+        }
+        net.silent.clear();
+        net.advance(3000);
+        assert!(is_served_by(&net, slot, 2), "{way}");
+        assert_eq!(net.nodes[0].myself().slots.len(), all.len() - 1, "{way}");
+    }
+}
+
+#[test]
+fn a_former_replica_that_has_doubts_in_another_shard_is_no_successor() {
+    let (mut net, _) = cluster();
+    let (all, [slot], target) = (net.nodes[0].myself().slots.clone(), first_slot(&net, 1), net.id(2));
     net.with(0, |node, now| node.prepare_grant(&all, now));
-    grant_and_take(&mut net, &[slot], 0, 2);
-    net.advance(1000);
-    assert!(is_served_by(&net, slot, 2));
-    assert_eq!(net.nodes[0].myself().slots.len(), all.len() - 1);
+    net.silent.insert(0);
+    net.ok(SOURCE_REPLICA, &format!("replicate {}", net.id(1)));
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    let news = net.last_sent[&SOURCE_REPLICA].clone();
+    net.deliver(SOURCE_REPLICA, 0, &news);
+    assert_eq!(net.nodes[0].myself().slots.len(), all.len());
 }
