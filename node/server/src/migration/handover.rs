@@ -275,17 +275,17 @@ pub fn collect_moving_slots(core: &mut Core, cores: &[u16]) {
 fn memory_of_tables(tables: &mut Vec<(DbIndex, Slot, SlotTable)>, has_snapshots: bool) -> isize {
     const MEASURED_KEYS: usize = 16 * 1024;
     // More would hold the clients of this core for too long.
-    let (mut more_samples, mut may_copy) = (16 * 1024, 4 << 20);
+    let (mut more_samples, [mut for_strings, mut for_collections]) = (16 * 1024, [4 << 20; 2]);
     let count: usize = tables.iter().map(|(_, _, table)| table.len()).sum();
     let samples = |table: &SlotTable| (table.len() * MEASURED_KEYS).div_ceil(count);
     let keys: usize = tables
         .iter_mut()
         .map(|(_, _, table)| {
             if has_snapshots {
-                table.unshare_collections(samples(table), &mut may_copy);
+                table.unshare_collections(samples(table), &mut for_collections);
             }
             table.memory_usage(samples(table), &mut more_samples)
-                + table.unshare(samples(table), &mut may_copy)
+                + table.unshare(samples(table), &mut for_strings)
         })
         .sum();
     allocator::bytes_of(tables) + keys as isize
