@@ -6,6 +6,7 @@
 
 use std::cell::RefCell;
 use std::io;
+use std::time::Duration;
 
 use bytes::Bytes;
 use commands::Error;
@@ -23,6 +24,10 @@ use crate::process::settings;
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";
+
+/// How often to look whether the AOF is synced, and for how long at least: the timeout of MIGRATE is meant for the network.
+const SYNC_POLL: Duration = Duration::from_micros(200);
+const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a MIGRATE.
 pub struct Outcome {
@@ -48,6 +53,10 @@ struct Attempt {
 
 /// Sends the keys of `job`, and finds out which of them have arrived.
 pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
+    if !sync_source(core, job).await {
+        let error = Some(io_error("syncing the append only file"));
+        return Outcome { arrived: Vec::new(), error, has_left_copies: false };
+    }
     let mut may_retry = true;
     loop {
         let Ok(mut target) = connect(core, job).await else {
@@ -79,6 +88,21 @@ pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
         };
         return Outcome { arrived, error, has_left_copies };
     }
+}
+
+/// A target with replicas syncs the keys. If a power failure here then undid a transaction, only the keys that have moved
+/// would still show it. Returns false if the disk takes too long.
+async fn sync_source(core: &RefCell<Core>, job: &Job) -> bool {
+    if !(job.is_source && job.awaits_replicas) {
+        return true;
+    }
+    let position = core.borrow_mut().aof.hurry();
+    let synced = async {
+        while core.borrow().aof.is_syncing_up_to(position) {
+            executor::sleep(SYNC_POLL).await;
+        }
+    };
+    executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced).await.is_some()
 }
 
 /// An idle connection to the target, or a new one.

@@ -458,9 +458,16 @@ impl Aof {
         Some(if all { offset } else { self.synced_offset })
     }
 
-    /// Has everything that was appended so far fsynced at once, under any policy.
-    pub fn hurry(&mut self) {
+    /// Has everything that was appended so far fsynced at once, under any policy. Returns its end.
+    pub fn hurry(&mut self) -> u64 {
         self.hurried = self.writer().map_or(0, Writer::appended);
+        self.hurried
+    }
+
+    /// Whether a working AOF has yet to bring what is before `position` to the disk.
+    pub fn is_syncing_up_to(&self, position: u64) -> bool {
+        let has_error = self.has_error() || self.links.as_ref().and_then(Links::error).is_some();
+        self.durable < position && self.is_in_force() && !has_error
     }
 
     /// Handles the end of fsync `serial` if it is the last one of an AOF that was turned off; false if it is not.
