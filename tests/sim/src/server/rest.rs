@@ -154,6 +154,14 @@ async fn compare_libraries(world: &'static World, views: &[View]) -> Result<(), 
 
 /// Checks a cluster with replicas between two operations. The next fault then counts as the first.
 pub async fn settle(world: &'static World) {
+    // No node shows a forced failover whose votes are on their way, and it would end among the next steps.
+    let outages_end = {
+        let history = world.history.borrow();
+        history.outages.iter().map(|span| span.until).max().filter(|_| history.has_forced_failovers)
+    };
+    if let Some(left) = outages_end.and_then(|end| end.checked_sub(kernel::now())) {
+        kernel::sleep(left.min(world.setup.node_timeout)).await;
+    }
     let began = kernel::now();
     let views = check_data(world).await;
     kernel::note("the cluster is at rest");
