@@ -134,8 +134,10 @@ pub(super) enum Pop {
 }
 
 fn may_pop(core: &Core, wait: &Blocked) -> bool {
+    // The pieces of a held core come before the transaction, and the next one must not find what is due to this client.
+    let is_ahead = core.mesh.gates().is_running_piece() && !core.coordinator.is_open();
     wait.claim().is_some()
-        && !core.coordinator.in_transaction()
+        && (is_ahead || !core.coordinator.in_transaction())
         && !core.env.process().any_core_holds_writes()
         && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
         && wait.keys().iter().all(|key| core.admits_writes_in(key_slot(key)))

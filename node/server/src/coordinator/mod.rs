@@ -171,6 +171,11 @@ impl Coordinator {
         self.is_open || self.is_held
     }
 
+    #[cfg(test)]
+    pub fn hold_for_test(&mut self, is_held: bool) {
+        self.is_held = is_held;
+    }
+
     /// The number of siblings that this core holds.
     pub fn held_count(&self) -> usize {
         self.held.len()

@@ -320,6 +320,20 @@ fn a_pop_on_two_cores_takes_one_element_of_two_that_come_at_once() {
 }
 
 #[test]
+fn a_pop_comes_before_the_next_command_that_was_queued_for_a_held_core() {
+    let mut pair = Pair::with_open_gates();
+    assert_eq!(pair.request("BLPOP b a 0"), "");
+    let worker = mem::replace(&mut pair.client, pair.cores[0].connect_to(ListenerKind::Ingress));
+    pair.send_pipeline(&["RPUSH a job", "LLEN a"]);
+    submit_pipelines(&mut pair.cores[0]);
+    pair.cores[1].coordinator.hold_for_test(true);
+    pair.cores[1].run_queued_pieces();
+    pair.cores[1].coordinator.hold_for_test(false);
+    assert_eq!(pair.exchange(), ":1 :0");
+    assert_eq!(pair.cores[0].output(worker), "*2 $1 a $3 job");
+}
+
+#[test]
 fn a_pop_that_a_sibling_has_served_cannot_be_unblocked() {
     let mut pair = Pair::with_open_gates();
     pair.request("BLPOP b a 0");

@@ -204,6 +204,11 @@ impl Gates {
         self.begun
     }
 
+    /// Whether this core has begun a piece and not finished it.
+    pub fn is_running_piece(&self) -> bool {
+        self.finished_by(self.own) < self.begun
+    }
+
     /// Whether pieces wait for this core.
     #[inline]
     pub fn has_pieces(&self) -> bool {
