@@ -238,7 +238,8 @@ pub(in crate::storage) fn open_aof(core: &mut Core) -> io::Result<()> {
     let mut manifest = core.aof.manifest().clone();
     if manifest.is_empty() {
         // It may stand in for files that were lost, and the next start must not trust it more than this one can.
-        if core.cluster.has_replicas() || core.cluster.myself().is_replica() {
+        let is_member = core.env.config().is_replicated() && !core.env.config().ringmaster.cluster_witness;
+        if is_member || core.cluster.has_replicas() || core.cluster.myself().is_replica() {
             core.aof.folder.mark_next_outdated();
         }
         let format = base_format(core.env.config());
