@@ -1,6 +1,7 @@
 //! The client of the tools, for tests: a failure of the connection is a panic, and an error reply is a value.
 
-use std::io::{BufRead, ErrorKind, Read};
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
 use client::{Admin, Limits, Login};
@@ -18,7 +19,10 @@ pub struct Client(Admin);
 impl Client {
     /// Connects to a local port.
     pub fn connect(port: u16) -> Client {
-        Client(connect(port).expect("the server listens"))
+        Client(
+            Admin::connect(([127, 0, 0, 1], port).into(), &Login::default(), REPLY_LIMIT)
+                .expect("the server listens"),
+        )
     }
 
     /// Sends bytes unchanged.
@@ -71,11 +75,17 @@ impl Client {
     }
 }
 
-fn connect(port: u16) -> Result<Admin, String> {
-    Admin::connect(([127, 0, 0, 1], port).into(), &Login::default(), REPLY_LIMIT)
-}
-
-/// Whether a server on `port` replies to PING.
+/// Whether a server on `port` replies to PING. It has then closed this connection, which a test that counts clients would
+/// otherwise find at times.
 pub fn answers(port: u16) -> bool {
-    connect(port).and_then(|mut admin| admin.call(&["PING"])).is_ok_and(|reply| reply.text() == "PONG")
+    let ping = || -> io::Result<bool> {
+        let (mut stream, mut reply) = (TcpStream::connect(("127.0.0.1", port))?, [0; 7]);
+        stream.set_read_timeout(Some(REPLY_LIMIT))?;
+        stream.write_all(&encode(&["PING"]))?;
+        stream.read_exact(&mut reply)?;
+        stream.shutdown(Shutdown::Write)?;
+        _ = stream.read_to_end(&mut Vec::new());
+        Ok(&reply == b"+PONG\r\n")
+    };
+    ping().unwrap_or(false)
 }

@@ -30,8 +30,9 @@ impl ClientTotals {
         let clients = &core.clients;
         let mut totals = ClientTotals { spare_memory: clients.spare_memory(), ..ClientTotals::default() };
         for client in clients.iter().chain(running) {
-            totals.count += u64::from(!client.is_link());
-            totals.replicas += u64::from(client.is_replica());
+            // As in CLIENT LIST, a connection is gone once its peer can know that.
+            totals.count += u64::from(!client.is_link() && !client.is_closed());
+            totals.replicas += u64::from(client.is_replica() && !client.is_closed());
             totals.waiting += u64::from(client.counts_as_blocked());
             totals.memory += memory_of(core, client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
