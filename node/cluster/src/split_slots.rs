@@ -73,6 +73,20 @@ impl Cluster {
         }
     }
 
+    /// Asks the owner of the imported `slot` whether it still has keys. Returns false if it would not answer.
+    pub fn ask_source_for_keys(&mut self, slot: Slot, now: u64) -> bool {
+        let is_imported = self.importing_from(slot).is_some() && !self.serves(slot);
+        let Some(source) = self.other_holder(slot, 1).filter(|_| is_imported) else { return false };
+        self.ask_for_keys(slot, source);
+        self.finish(now);
+        true
+    }
+
+    /// Whether the node that was asked may have keys of `slot`.
+    pub fn is_split(&self, slot: Slot) -> bool {
+        self.slots.splits.contains_key(&slot)
+    }
+
     fn ask_for_keys(&mut self, slot: Slot, other: NodeIndex) {
         self.slots.splits.insert(slot, Split { other, is_answered: false });
         self.send_about(slot, other, kind::QUESTION);

@@ -335,3 +335,22 @@ fn replicas_get_payloads_of_the_other_family() {
         assert!(Client::connect(replica.port).line("FUNCTION LIST").to_string().contains("\"lib\""));
     }
 }
+
+#[test]
+fn no_key_leaves_before_the_replicas_have_the_rest_of_its_transaction() {
+    let ([source, target], replica) = (pair(&[]), ringmaster(1, &[]));
+    attach(&replica, &source);
+    wait_until("the source knows its replica", || ask(&source, "CLUSTER NODES").contains("slave"));
+    ask(&source, "MSET {b}1 old {b}2 old");
+    ask(&target, &format!("CLUSTER SETSLOT {B} IMPORTING {}", ask(&source, "CLUSTER MYID")));
+    ask(&source, &format!("CLUSTER SETSLOT {B} MIGRATING {}", ask(&target, "CLUSTER MYID")));
+    replica.freeze();
+    ask(&source, "MSET {b}1 new {b}2 new");
+    let migrate = |timeout| {
+        Client::connect(source.port).line(&format!("MIGRATE 127.0.0.1 {} {{b}}1 0 {timeout}", target.port))
+    };
+    assert!(migrate(200).text().starts_with("NOREPLICAS"));
+    assert_eq!(count(&target, B), Value::Integer(0));
+    replica.thaw();
+    assert_eq!((migrate(30_000), count(&target, B)), (Value::ok(), Value::Integer(1)));
+}

@@ -40,6 +40,23 @@ fn redis_cli_stops_at_keys_that_it_cannot_reach() {
 }
 
 #[test]
+fn redis_cli_stops_at_keys_that_it_has_left_behind() {
+    let server = Server::start(2, &["--cluster-databases", "2"]);
+    let ([giver, taker], mut client) = (ids(&server), server.client());
+    expect(&mut client, r#"SET "" moved;SELECT 1;SET "" kept"#, "+OK");
+    let first = address(&server.process);
+    let order = ["reshard", &first, "--cluster-from", &giver, "--cluster-to", &taker, "--cluster-slots", "1"];
+    assert!(manage(&order).is_err());
+    expect(&mut client, r#"GET """#, "kept");
+    let claim = format!("CLUSTER SETSLOT 0 NODE {taker}");
+    expect(&mut server.core(1), &claim, "-ERR The source still has keys in slot 0");
+    let migrate = format!(r#"SELECT 1;MIGRATE 127.0.0.1 {} "" 1 30000"#, server.process.port + 1);
+    expect(&mut server.core(0), &migrate, "+OK");
+    expect(&mut server.core(1), &format!(r#"{claim};GET """#), "moved");
+    expect(&mut server.core(1), r#"SELECT 1;GET """#, "kept");
+}
+
+#[test]
 fn no_key_changes_its_database_in_a_half_moved_slot() {
     let server = Server::start(2, &[]);
     move_half(&server);

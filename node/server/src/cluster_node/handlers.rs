@@ -12,7 +12,7 @@ use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::migration::{await_other_holder, note_listed_keys};
+use crate::migration::{await_other_holder, claim_if_emptied, note_listed_keys};
 use crate::process::session::SessionId;
 use crate::replication::{Wait, WaitKind};
 use crate::telemetry::Fields;
@@ -129,6 +129,17 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         if call.args.is(3, "migrating") && !is_master {
             check_reachable(core.data.keys(), slot, core.env.config().general.cluster_databases)?;
         }
+        // `redis-cli --cluster` moves only database 0, and the source would delete the rest.
+        if core.env.config().general.cluster_databases > 1
+            && call.may_block
+            && core.cluster.read_set_slot(&words[1..], false)
+                == Ok((slot, SetSlot::Node(core.cluster.my_id())))
+            && core.cluster.ask_source_for_keys(slot, core.env.bus_now())
+        {
+            core.apply_cluster_effects();
+            claim_if_emptied(core, call, slot, words.iter().map(|word| (*word).to_owned()).collect());
+            return Ok(());
+        }
         if call.args.is(3, "stable") && !is_master {
             if core.migration.holds_writes_in(slot) {
                 return Err(route::slot_migrating(slot));
@@ -144,8 +155,9 @@ fn run_change(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     if matches!(call.command.run, Run::Server(ServerCommand::ClusterSetslot))
         && split.is_none()
-        && replicate_set_slot(core, call, &words)?
+        && replicate_set_slot(core, &words, call.may_block.then(|| call.client.session()))?
     {
+        call.client.block();
         return Ok(());
     }
     let slots = core.cluster.myself().slots.len();
@@ -192,8 +204,8 @@ fn run_on_cluster(
 }
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
-/// whether the client now waits for their acknowledgements.
-fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> Result<bool, Error> {
+/// whether the `waiter` now waits for their acknowledgements. A transaction has none, because it cannot wait.
+pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<SessionId>) -> Result<bool, Error> {
     let is_streamed = core.replication.streams_set_slot();
     let is_unconnected = core.cluster.has_replicas() && core.replication.replicas().len() == 0;
     if core.cluster.myself().is_replica() || !is_streamed && !is_unconnected {
@@ -209,10 +221,7 @@ fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> R
         || core.cluster.importing_from(slot).is_some()
         || matches!(action, SetSlot::Importing(_));
     let is_online = !is_party || core.replication.electable_replicas_have(&core.cluster, 0);
-    // A transaction cannot wait.
-    if replicas == 0 && is_online || !call.may_block {
-        return Ok(false);
-    }
+    let Some(session) = waiter.filter(|_| replicas > 0 || !is_online) else { return Ok(false) };
     // A replica that must synchronize first needs longer.
     let usual_ms = if is_online {
         SET_SLOT_TIMEOUT_MS
@@ -222,7 +231,7 @@ fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> R
     let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
     let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
     let wait = Wait {
-        session: call.client.session(),
+        session,
         reply_seq: None,
         offset: core.replication.offset(),
         process_offset: None,
@@ -231,7 +240,6 @@ fn replicate_set_slot(core: &mut Core, call: &mut Call<'_>, words: &[&str]) -> R
         kind: WaitKind::SetSlot { words: words.iter().map(|word| (*word).to_owned()).collect(), is_party },
     };
     core.replication.begin_wait(wait);
-    call.client.block();
     Ok(true)
 }
 

@@ -13,7 +13,7 @@
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
-//! `senders` is the part of the target, and `cancel` that of SETSLOT STABLE.
+//! `senders` is the part of the target, and `cancel` that of a SETSLOT that ends a move too early.
 
 mod args;
 mod cancel;
@@ -32,7 +32,7 @@ use cluster::Cluster;
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
-pub use self::cancel::{await_other_holder, report_keys};
+pub use self::cancel::{await_other_holder, claim_if_emptied, report_keys};
 pub use self::reshard_tools::{extra_keys, note_listed_keys};
 pub use self::senders::close_replaced_senders;
 use crate::client::exec_context::ExecContext;
@@ -121,14 +121,19 @@ fn has_target_with_replicas(cluster: &Cluster, args: &MigrateArgs) -> bool {
 
 /// Holds the keys until the replicas have deleted them too. A successor that still had one would serve its old value.
 async fn await_deletion(core: &RefCell<Core>, job: &Job) {
-    let offset = {
-        let core = &mut *core.borrow_mut();
-        core.migration.migrate.migrating_keys.add(job.args.slot, &job.args.keys);
-        core.replication.ask_for_offset()
-    };
-    let deadline = Instant::now() + job.args.timeout;
-    replicas_reach(core, offset, |_| Instant::now() < deadline).await;
+    core.borrow_mut().migration.migrate.migrating_keys.add(job.args.slot, &job.args.keys);
+    await_replicas(core, job).await;
     core.borrow_mut().migration.migrate.migrating_keys.remove(job.args.slot, &job.args.keys);
+}
+
+/// Waits until the replicas have all writes so far. Returns false after the timeout, or if this node is a master no more.
+async fn await_replicas(core: &RefCell<Core>, job: &Job) -> bool {
+    if !core.borrow().cluster.has_replicas() {
+        return core.borrow().cluster.myself().is_master();
+    }
+    let (offset, deadline) =
+        (core.borrow_mut().replication.ask_for_offset(), Instant::now() + job.args.timeout);
+    replicas_reach(core, offset, |_| Instant::now() < deadline).await
 }
 
 /// Deletes the keys that have arrived.

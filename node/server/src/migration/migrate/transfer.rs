@@ -17,10 +17,11 @@ use runtime::executor;
 use tls::channel::Channel;
 
 use crate::core::Core;
-use crate::migration::migrate::Job;
 use crate::migration::migrate::idle_connections::Connection;
+use crate::migration::migrate::{Job, await_replicas};
 use crate::migration::wire::{Dumped, ReplyReader, SEND, command_buffers, dump_slice, write};
 use crate::process::settings;
+use crate::replication::NO_REPLICAS;
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";
@@ -53,9 +54,8 @@ struct Attempt {
 
 /// Sends the keys of `job`, and finds out which of them have arrived.
 pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
-    if !sync_source(core, job).await {
-        let error = Some(io_error("syncing the append only file"));
-        return Outcome { arrived: Vec::new(), error, has_left_copies: false };
+    if let Err(error) = sync_source(core, job).await {
+        return Outcome { arrived: Vec::new(), error: Some(error), has_left_copies: false };
     }
     let mut may_retry = true;
     loop {
@@ -90,11 +90,11 @@ pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
     }
 }
 
-/// A target with replicas syncs the keys. If a power failure here then undid a transaction, only the keys that have moved
-/// would still show it. Returns false if the disk takes too long.
-async fn sync_source(core: &RefCell<Core>, job: &Job) -> bool {
-    if !(job.is_source && job.awaits_replicas) {
-        return true;
+/// If a crash or a failover here undid a transaction, the keys that have moved would still show it. So the disk and the
+/// replicas get it first.
+async fn sync_source(core: &RefCell<Core>, job: &Job) -> Result<(), Error> {
+    if !job.is_source || job.args.copy {
+        return Ok(());
     }
     let position = core.borrow_mut().aof.hurry();
     let synced = async {
@@ -102,7 +102,10 @@ async fn sync_source(core: &RefCell<Core>, job: &Job) -> bool {
             executor::sleep(SYNC_POLL).await;
         }
     };
-    executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced).await.is_some()
+    executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced)
+        .await
+        .ok_or_else(|| io_error("syncing the append only file"))?;
+    await_replicas(core, job).await.then_some(()).ok_or(NO_REPLICAS)
 }
 
 /// An idle connection to the target, or a new one.
