@@ -91,3 +91,19 @@ fn every_element_goes_to_exactly_one_worker() {
     });
     assert_eq!((jobs.len(), jobs.iter().collect::<std::collections::HashSet<_>>().len()), (600, 600));
 }
+
+#[test]
+fn no_worker_takes_from_a_later_list_while_an_earlier_one_has_an_element() {
+    let server = Server::start(3, &[]);
+    let work = |mut client: kit::Client| {
+        for _ in 0..300 {
+            client.send(b"MULTI\r\nRPUSH a x\r\nRPUSH b x\r\nRPUSH c x\r\nEXEC\r\n");
+            let reply = (0..5).filter_map(|_| client.read()).last().unwrap();
+            assert!(reply.items().len() == 3 && reply.items().is_sorted_by_key(Value::integer), "{reply}");
+            (0..3).for_each(|_| expect(&mut client, "BLPOP a b c 0", "*["));
+        }
+    };
+    let clients = Vec::from_iter((0..9).map(|core| server.client_on(core % 3)));
+    std::thread::scope(|scope| clients.into_iter().for_each(|client| _ = scope.spawn(|| work(client))));
+    expect(&mut server.client(), "EXISTS a b c", ":0");
+}

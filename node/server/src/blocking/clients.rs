@@ -430,6 +430,12 @@ impl BlockedClients {
         self.queues.all_written();
     }
 
+    /// Whether a key has yet to be offered to its clients.
+    #[inline]
+    pub fn has_written_keys(&self) -> bool {
+        self.queues.has_ready()
+    }
+
     /// Whether a client may have to run again.
     #[inline]
     pub fn has_due(&self) -> bool {

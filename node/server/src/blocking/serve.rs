@@ -39,6 +39,13 @@ pub fn block_client(core: &mut Core, session: SessionId, spent_ns: u64, new_wait
 /// Serves blocked clients in their order. Returns true if it stopped at a cross-core wait, which takes a cross-core
 /// transaction.
 pub fn serve_local_waiters(core: &mut Core) -> bool {
+    let needs_lock = serve_in_order(core);
+    // The pops behind such a wait must not take from their later keys meanwhile.
+    core.mesh.gates_mut().show_unserved(core.blocked.has_written_keys());
+    needs_lock
+}
+
+fn serve_in_order(core: &mut Core) -> bool {
     // A transaction or a suspended script may still change these keys.
     if !core.blocked.has_due() || core.scripting.is_busy() || core.propagation.batch().is_open() {
         return false;

@@ -334,6 +334,20 @@ fn a_pop_comes_before_the_next_command_that_was_queued_for_a_held_core() {
 }
 
 #[test]
+fn a_pop_leaves_its_later_key_alone_while_it_stands_behind_a_wait_that_needs_the_lock() {
+    let mut pair = Pair::with_open_gates();
+    for pop in ["BLPOP a b 0", "BLPOP b d 0"] {
+        assert_eq!(pair.request(pop), "");
+        pair.client = pair.cores[0].connect_to(ListenerKind::Ingress);
+    }
+    pair.send_pipeline(&["RPUSH a 1", "RPUSH b 2", "RPUSH d 3"]);
+    submit_pipelines(&mut pair.cores[0]);
+    pair.cores.iter_mut().for_each(Core::run_queued_pieces);
+    let count = |core: usize, key: &[u8]| pair.cores[core].data.keys().total_in_slot(base::key_slot(key));
+    assert_eq!([count(1, b"a"), count(0, b"b"), count(1, b"d")], [0, 1, 1]);
+}
+
+#[test]
 fn a_pop_that_a_sibling_has_served_cannot_be_unblocked() {
     let mut pair = Pair::with_open_gates();
     pair.request("BLPOP b a 0");

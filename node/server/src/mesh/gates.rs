@@ -12,8 +12,8 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Slot;
@@ -145,6 +145,8 @@ struct Gate {
     /// The numbers of pieces that were ever queued, and that have run.
     queued: AtomicU64,
     finished: AtomicU64,
+    /// Keys were written there that have yet to be offered to their blocked clients.
+    has_unserved: AtomicBool,
     entry: Mutex<Entry>,
 }
 
@@ -159,6 +161,7 @@ pub struct Gates {
     /// The number of pieces that this core has begun.
     begun: u64,
     shown: Promise,
+    shows_unserved: bool,
     /// The own gate stays closed for the rest of this iteration.
     is_closed: bool,
 }
@@ -174,6 +177,7 @@ impl Gates {
             arrived: VecDeque::new(),
             begun: 0,
             shown: Promise::default(),
+            shows_unserved: false,
             is_closed: false,
         })
     }
@@ -227,11 +231,20 @@ impl Gates {
         entry.promise.admits != Admits::Messages && entry.slots.contains(slot)
     }
 
-    /// Whether a piece that may fill a key of `slot` waits for `core`.
+    /// Whether a piece that may fill a key of `slot` waits for `core`, or has run without its blocked clients being served.
     pub fn may_fill(&self, core: u16, slot: Slot) -> bool {
         let finished = self.finished_by(core);
         finished < self.queued_for(core)
             && self.lock(core).fills.iter().any(|(number, filled)| *number > finished && *filled == slot)
+            || self.all[usize::from(core)].has_unserved.load(SeqCst)
+    }
+
+    /// Tells [`Gates::may_fill`] whether blocked clients of this core are due.
+    #[inline]
+    pub fn show_unserved(&mut self, has_unserved: bool) {
+        if mem::replace(&mut self.shows_unserved, has_unserved) != has_unserved {
+            self.all[usize::from(self.own)].has_unserved.store(has_unserved, SeqCst);
+        }
     }
 
     /// The number of a new ticket. The caller has locked or holds the gates of its cores, so it rises in each of their logs.

@@ -263,6 +263,10 @@ impl Operation {
                 // Keys that never exist make it wait on further cores.
                 let (tick, mut keys) = (sent.at.tick as usize, vec![record.keys[side].clone()]);
                 keys.extend((0..tick % 3).filter(|_| has_all_keys).map(|n| format!("none:{}", tick + n)));
+                // It must allow for the pushes that are queued for the slot of the other key.
+                if keys.len() == 3 {
+                    keys[2] = format!("{}:none", record.keys[1 - side]);
+                }
                 let turns = tick / 3 % keys.len();
                 keys.rotate_left(turns);
                 format!("BLPOP {} {:.3}", keys.join(" "), time.as_secs_f64())

@@ -56,6 +56,7 @@ impl Core {
     pub fn update_gate(&mut self) -> bool {
         let admits = admits(self);
         let Core { env, mesh, cluster, blocked, migration, .. } = self;
+        mesh.gates_mut().show_unserved(blocked.has_written_keys());
         if admits == Admits::Messages {
             return mesh.gates_mut().show(Promise::default(), Default::default);
         }
