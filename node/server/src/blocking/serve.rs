@@ -154,7 +154,7 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
 
 /// Ends the waits that the passing of time ends: claims that became due, and timeouts.
 pub fn time_out_blocked(core: &mut Core) {
-    if core.pause.until_ms(core.env.now_ms()).is_none() && !core.scripting.is_busy() {
+    if !core.pause.is_on() && !core.scripting.is_busy() {
         let claimers: Vec<SessionId> = core.blocked.claimers().collect();
         claimers.into_iter().for_each(|session| rerun_blocked(core, session));
     }

@@ -9,6 +9,7 @@
 
 use commands::table;
 use commands::table::Flags;
+use smallvec::SmallVec;
 
 use crate::telemetry::Fields;
 
@@ -16,10 +17,9 @@ use crate::telemetry::Fields;
 pub const MAY_WRITE: Flags = table::WRITE | table::MAY_REPLICATE;
 
 /// Which commands a pause holds back.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PauseScope {
     /// Commands that may write.
-    #[default]
     Writes,
     /// Those that may read keys too.
     Keys,
@@ -28,7 +28,7 @@ pub enum PauseScope {
 }
 
 /// Who asked for a pause. Each ends its own only: CLIENT UNPAUSE does not let writes through a failover.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PauseReason {
     /// CLIENT PAUSE.
     Client,
@@ -50,40 +50,41 @@ pub enum Throttle {
 }
 
 /// One pause.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy)]
 struct Period {
-    /// When it ends, unix ms; 0 if there is none.
-    until_ms: u64,
+    reason: PauseReason,
     scope: PauseScope,
+    /// When it ends, by the clock of the bus.
+    until_ms: u64,
 }
 
-/// The pauses in force, if any. Together they hold back what any of them does.
+/// The pauses in force, if any. Together they hold back what any of them does. Each lasts until it is removed, so no
+/// clock can bring one back after a gate has opened.
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// By [`PauseReason`].
-    periods: [Period; 4],
-    /// When the last of them ends, unix ms; 0 if there is none.
-    until_ms: u64,
+    periods: SmallVec<[Period; 4]>,
     /// A bit for each [`Throttle`] that is on.
     throttles: u8,
 }
 
 impl Pause {
     /// Pauses until `until_ms`. A pause in force for the same reason can only become longer and stricter.
-    pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope, now_ms: u64) {
-        let period = &mut self.periods[reason as usize];
-        if period.until_ms <= now_ms {
-            period.scope = scope;
-        }
-        period.until_ms = period.until_ms.max(until_ms);
-        period.scope = period.scope.max(scope);
-        self.until_ms = self.until_ms.max(until_ms);
+    pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope) {
+        let mut new = Period { reason, scope, until_ms };
+        self.periods.retain(|old| {
+            // A pause of all commands may have ended already on the core that passes on the next CLIENT PAUSE.
+            let stays = old.reason != reason || old.scope == PauseScope::All && scope != old.scope;
+            if !stays {
+                (new.scope, new.until_ms) = (new.scope.max(old.scope), new.until_ms.max(old.until_ms));
+            }
+            stays
+        });
+        self.periods.push(new);
     }
 
     /// Ends the pause for this reason.
     pub fn stop(&mut self, reason: PauseReason) {
-        self.periods[reason as usize].until_ms = 0;
-        self.until_ms = self.periods.iter().map(|period| period.until_ms).max().unwrap_or_default();
+        self.periods.retain(|period| period.reason != reason);
     }
 
     /// Turns a throttle on or off. Returns whether that is a change.
@@ -101,72 +102,52 @@ impl Pause {
         self.throttles != 0
     }
 
-    /// When commands run again; `None` if there is no pause.
-    pub fn until_ms(&self, now_ms: u64) -> Option<u64> {
-        (self.until_ms > now_ms).then_some(self.until_ms)
-    }
-
-    /// The strictest pause in force, and of those the longest: its reason, its scope and when it ends.
-    pub fn strictest(&self, now_ms: u64) -> Option<(PauseReason, PauseScope, u64)> {
-        use PauseReason::{Client, Failover, ProcessFailover, Shutdown};
-        let all = [Client, Failover, Shutdown, ProcessFailover]
-            .map(|reason| (reason, self.periods[reason as usize]));
-        let in_force = all.into_iter().filter(|(_, period)| period.until_ms > now_ms);
-        in_force
-            .map(|(reason, period)| (reason, period.scope, period.until_ms))
-            .max_by_key(|(_, scope, until_ms)| (*scope, *until_ms))
+    /// Whether any pause is in force.
+    #[inline]
+    pub fn is_on(&self) -> bool {
+        !self.periods.is_empty()
     }
 
     /// Whether a write would be lost, because a replica is about to take over at the present offset.
-    pub fn is_for_failover(&self, now_ms: u64) -> bool {
-        self.periods[PauseReason::Failover as usize].until_ms > now_ms
+    pub fn is_for_failover(&self) -> bool {
+        self.periods.iter().any(|period| period.reason == PauseReason::Failover)
     }
 
-    /// Whether a pause has expired since the last call.
+    /// Ends the pauses whose time is over. Returns whether there were any.
     pub fn take_expired(&mut self, now_ms: u64) -> bool {
-        let mut expired = false;
-        for period in self.periods.iter_mut().filter(|period| (1..=now_ms).contains(&period.until_ms)) {
-            period.until_ms = 0;
-            expired = true;
-        }
-        if self.until_ms <= now_ms {
-            self.until_ms = 0;
-        }
-        expired
-    }
-
-    /// The widest scope among the pauses in force.
-    fn scope(&self, now_ms: u64) -> PauseScope {
-        let in_force = self.periods.iter().filter(|period| period.until_ms > now_ms);
-        in_force.map(|period| period.scope).max().unwrap_or_default()
+        let before = self.periods.len();
+        self.periods.retain(|period| period.until_ms > now_ms);
+        self.periods.len() < before
     }
 
     /// Whether a pause holds back a command with these flags. A pause of all commands includes CLIENT UNPAUSE, as in
     /// Redis and Valkey.
     #[inline]
-    pub fn holds(&self, flags: Flags, now_ms: u64) -> bool {
+    pub fn holds(&self, flags: Flags) -> bool {
         self.is_throttled() && flags & MAY_WRITE != 0
-            || self.until_ms > now_ms
-                && match self.scope(now_ms) {
-                    PauseScope::Writes => flags & MAY_WRITE != 0,
-                    PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
-                    PauseScope::All => true,
-                }
+            || self.periods.iter().any(|period| match period.scope {
+                PauseScope::Writes => flags & MAY_WRITE != 0,
+                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
+                PauseScope::All => true,
+            })
     }
 
-    /// The pause, with the names of Valkey.
+    /// The strictest pause, with the names of Valkey.
     pub fn add_fields(&self, now_ms: u64, fields: &mut Fields) {
-        let pause = self.strictest(now_ms);
-        let reason = pause.map_or("none", |(reason, ..)| match reason {
+        let pause = self.periods.iter().max_by_key(|period| (period.scope, period.until_ms));
+        let reason = pause.map_or("none", |pause| match pause.reason {
             PauseReason::Client => "client_pause",
             PauseReason::Failover | PauseReason::ProcessFailover => "failover_in_progress",
             PauseReason::Shutdown => "shutdown_in_progress",
         });
         let actions =
-            pause.map_or("none", |(_, scope, _)| if scope == PauseScope::Writes { "write" } else { "all" });
+            pause.map_or("none", |pause| if pause.scope == PauseScope::Writes { "write" } else { "all" });
         fields.first("paused_reason", reason);
         fields.first("paused_actions", actions);
-        fields.first("paused_timeout_milliseconds", pause.map_or(0, |(.., until_ms)| until_ms - now_ms));
+        fields.first(
+            "paused_timeout_milliseconds",
+            pause.map_or(0, |pause| pause.until_ms.saturating_sub(now_ms)),
+        );
     }
 }
 
@@ -177,12 +158,21 @@ mod tests {
     #[test]
     fn each_reason_ends_its_own_pause() {
         let mut pause = Pause::default();
-        pause.start(PauseReason::Failover, 100, PauseScope::Writes, 0);
-        pause.start(PauseReason::Client, 50, PauseScope::All, 0);
-        assert!(pause.holds(0, 49) && !pause.holds(0, 50), "the stricter pause is the shorter one");
+        pause.start(PauseReason::Failover, 100, PauseScope::Writes);
+        pause.start(PauseReason::Client, 50, PauseScope::All);
+        assert!(pause.holds(0));
         pause.stop(PauseReason::Client);
-        assert_eq!((pause.until_ms(0), pause.holds(0, 0)), (Some(100), false));
+        assert!(pause.holds(MAY_WRITE) && !pause.holds(0));
         assert!(!pause.take_expired(99) && pause.take_expired(100) && !pause.take_expired(101));
-        assert_eq!(pause.until_ms(0), None);
+        assert!(!pause.is_on());
+    }
+
+    #[test]
+    fn a_pause_of_writes_does_not_prolong_one_of_all_commands() {
+        let mut pause = Pause::default();
+        pause.start(PauseReason::Client, 50, PauseScope::All);
+        pause.start(PauseReason::Client, 100, PauseScope::Writes);
+        assert!(!pause.take_expired(49) && pause.holds(0));
+        assert!(pause.take_expired(50) && !pause.holds(0) && pause.holds(MAY_WRITE));
     }
 }

@@ -107,9 +107,7 @@ impl Core {
                 writes::flush_all(self);
                 self.replication.break_process_history();
             }
-            Effect::PauseClients { until } if self.pause.is_for_failover(self.env.now_ms()) => {
-                self.pause_for_failover(until)
-            }
+            Effect::PauseClients { until } if self.pause.is_for_failover() => self.pause_for_failover(until),
             // The offset has to include the scripts that have begun, so `resume_script` begins the pause.
             Effect::PauseClients { until } => {
                 if self.scripting.is_busy() {
@@ -167,11 +165,8 @@ impl Core {
     pub fn pause_for_failover(&mut self, until: u64) {
         self.close_gate();
         notify_of_failover(self, true);
-        // Pauses count by the wall clock, which may have stepped away from the clock of the bus.
-        let now = self.env.bus_now();
-        let until = self.env.now_ms() + until.saturating_sub(now);
         let scope = if replication::give_up_lease(self) { PauseScope::Keys } else { PauseScope::Writes };
-        self.pause.start(PauseReason::Failover, until, scope, self.env.now_ms());
+        self.pause.start(PauseReason::Failover, until, scope);
         self.update_expired_keys_mode();
         replication::report_pause(self);
     }

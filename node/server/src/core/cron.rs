@@ -75,7 +75,7 @@ impl Core {
 
     /// Whether a client waits for a deadline: a pause, WAIT, or a timeout of a blocking command that is near.
     fn has_client_deadline(&self) -> bool {
-        self.pause.until_ms(self.env.now_ms()).is_some()
+        self.pause.is_on()
             || self.blocked.time_to_timeout(self.env.now_ms()) <= INTERVAL
             || self.blocked.claimers().next().is_some()
             || !self.replication.waits().is_empty()
@@ -117,7 +117,7 @@ impl Core {
         if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client
             // waits for a second and not forever.
-            if self.pause.until_ms(self.env.now_ms()).is_none() {
+            if !self.pause.is_on() {
                 self.resume_paused();
             }
             // After a stall, the requests that clients have sent meanwhile are still unread.
@@ -145,8 +145,9 @@ impl Core {
     }
 
     /// Resumes clients when a pause has expired (`client::pause`).
-    fn end_pause(&mut self) {
-        if self.pause.take_expired(self.env.now_ms()) {
+    #[inline]
+    pub(super) fn end_pause(&mut self) {
+        if self.pause.is_on() && self.pause.take_expired(self.env.bus_now()) {
             self.update_expired_keys_mode();
             self.resume_paused();
         }

@@ -106,6 +106,7 @@ impl EventLoop {
         beat(core, Duration::ZERO);
         core.scheduler.begin_iteration(start, &core.env, commands);
         core.clients.resume_yielded();
+        core.end_pause();
         permissions::update_users(core);
         if core.cluster.has_effects() {
             // No command may run between a decision of the cluster state machine and its consequences.

@@ -104,7 +104,7 @@ impl Core {
         if !self.env.process().has_ingress() {
             return;
         }
-        let is_paused = self.pause.until_ms(self.env.now_ms()).is_some();
+        let is_paused = self.pause.is_on();
         let holds = is_paused
             || self.migration.may_hold_writes()
             || self.migration.importing_slots().next().is_some()
@@ -171,9 +171,7 @@ impl Core {
 
     /// Decides again whether expired keys are deleted, which depends on pauses and on the role of the core.
     pub fn update_expired_keys_mode(&mut self) {
-        let keeps = self.data.is_imported()
-            || self.replication.is_replica()
-            || self.pause.until_ms(self.env.now_ms()).is_some();
+        let keeps = self.data.is_imported() || self.replication.is_replica() || self.pause.is_on();
         self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
     }
 

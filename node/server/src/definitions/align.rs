@@ -66,7 +66,7 @@ fn may_adopt(core: &Core, merged: &Libraries) -> bool {
     let is_in_script = core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
     match must_write {
         // A failover counts on the offset.
-        true => !is_in_script && !core.pause.holds(WRITE, core.env.now_ms()),
+        true => !is_in_script && !core.pause.holds(WRITE),
         false => !is_in_script || core.scripting.running_codes().eq(codes()),
     }
 }

@@ -25,7 +25,7 @@ fn policy_of(env: &Env) -> MaxmemoryPolicy {
 pub(super) fn must_not_evict(core: &Core) -> bool {
     let replica = (core.cluster.myself().is_replica() || core.data.is_imported())
         && core.env.config().replication.replica_ignore_maxmemory;
-    replica || core.pause.until_ms(core.env.now_ms()).is_some() || core.scripting.is_busy()
+    replica || core.pause.is_on() || core.scripting.is_busy()
 }
 
 pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {

@@ -47,7 +47,7 @@ pub fn check_client(core: &mut Core, client: &Client, command: CommandRef, args:
 pub fn check_sender(core: &Core, flags: Flags) -> Result<(), Obstacle> {
     match core.loading.forbids(flags, core.data.is_replaying()) {
         Some(error) => Err(Obstacle::State(error)),
-        None if core.pause.holds(flags, core.env.now_ms()) => Err(Obstacle::Later),
+        None if core.pause.holds(flags) => Err(Obstacle::Later),
         None => Ok(()),
     }
 }
@@ -68,8 +68,8 @@ pub fn check_owner(core: &Core, demand: Demand, is_migrating: bool) -> Result<()
     };
     if let Some(error) = error {
         // A group that was told REPLICAOF NO ONE stays a replica until the end of this pause.
-        let is_promoted = core.data.is_imported() && core.pause.is_for_failover(core.env.now_ms());
-        let passes = !may_refuse || is_promoted && core.pause.holds(flags, core.env.now_ms());
+        let is_promoted = core.data.is_imported() && core.pause.is_for_failover();
+        let passes = !may_refuse || is_promoted && core.pause.holds(flags);
         return Err(if may_wait && passes { Obstacle::Later } else { Obstacle::State(error) });
     }
     if may_refuse && core.data.uncovers_copies(&core.cluster, command) {
@@ -77,8 +77,8 @@ pub fn check_owner(core: &Core, demand: Demand, is_migrating: bool) -> Result<()
     }
     let pause = &core.pause;
     let is_paused = match may_wait {
-        true => pause.holds(flags, core.env.now_ms()),
-        false => flags & table::WRITE != 0 && pause.is_for_failover(core.env.now_ms()),
+        true => pause.holds(flags),
+        false => flags & table::WRITE != 0 && pause.is_for_failover(),
     };
     if is_paused || is_migrating { Err(Obstacle::Later) } else { Ok(()) }
 }

@@ -249,8 +249,7 @@ impl Core {
         }
         let (session, is_blocked, is_elsewhere) =
             (client.session(), client.is_blocked(), client.has_reply_queue());
-        let is_paused = client.is_postponed()
-            && (self.pause.until_ms(self.env.now_ms()).is_some() || !self.group.role().serves());
+        let is_paused = client.is_postponed() && (self.pause.is_on() || !self.group.role().serves());
         // What is left of its input is an incomplete request, or one that would take an element when the peer is long gone.
         if client.may_run() && !is_elsewhere || is_paused && client.waits_to_take() {
             client.close_after_reply();

@@ -78,7 +78,7 @@ pub(super) fn set_pause(core: &mut Core, is_paused: bool) {
     core.on_cores(&cores, |core| {
         core.group.member.iter_mut().for_each(|member| member.is_paused = is_paused);
         if is_paused {
-            core.pause.start(PauseReason::Failover, i64::MAX as u64, PauseScope::Keys, core.env.now_ms());
+            core.pause.start(PauseReason::Failover, i64::MAX as u64, PauseScope::Keys);
         } else {
             core.pause.stop(PauseReason::Failover);
             core.resume_paused();

@@ -400,6 +400,16 @@ fn a_pipeline_stops_at_a_command_that_is_paused() {
 }
 
 #[test]
+fn a_jump_of_the_system_clock_ends_no_pause() {
+    let mut pair = Pair::with_open_gates();
+    pair.ask_sibling("CLIENT PAUSE 100000 WRITE");
+    pair.cores[1].env.set_clock(u64::MAX / 2);
+    pair.cores[1].mesh.gates_mut().end_closure();
+    assert!(!pair.cores[1].update_gate(), "the gate stays closed");
+    assert_eq!(pair.ask_sibling("SET a 1"), "");
+}
+
+#[test]
 fn a_core_serves_other_clients_while_a_move_waits_for_a_busy_sibling() {
     let mut pair = Pair::with_open_gates();
     assert_eq!(pair.send("LMOVE b a LEFT LEFT"), "");

@@ -148,9 +148,7 @@ fn serve(core: &Core, client: &mut Client, command: Option<CommandRef>) -> Verdi
             return Verdict::Later;
         }
         // A connection cannot follow a handover in the middle of a transaction.
-        Run::Server(ServerCommand::Multi | ServerCommand::Watch)
-            if core.pause.is_for_failover(core.env.now_ms()) =>
-        {
+        Run::Server(ServerCommand::Multi | ServerCommand::Watch) if core.pause.is_for_failover() => {
             client.postpone();
             return Verdict::Later;
         }

@@ -108,7 +108,7 @@ fn is_full_sync_lost(core: &Core) -> bool {
 fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
     let (replication, core_index) = (&mut core.replication, core.env.index());
     // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
-    let is_frozen = core.pause.until_ms(core.env.now_ms()).is_some() && core.cluster.is_failing_over();
+    let is_frozen = core.pause.is_on() && core.cluster.is_failing_over();
     let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core_index == 0 };
     if is_due && is_mine && !is_frozen {
         replication.feed_control(scope, PING);

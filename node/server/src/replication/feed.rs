@@ -173,7 +173,7 @@ impl Replication {
 fn queue_replicas(core: &mut Core) {
     let replication = &mut core.replication;
     // A failover compares offsets, so the stream must not grow during a pause.
-    let asks = replication.ack_requested && core.pause.until_ms(core.env.now_ms()).is_none();
+    let asks = replication.ack_requested && !core.pause.is_on();
     if asks {
         replication.ack_requested = false;
         replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));

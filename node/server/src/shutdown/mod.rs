@@ -113,8 +113,7 @@ fn cancel_imports(core: &mut Core) {
 fn pause_writes(core: &mut Core, plan: Plan) {
     core.close_gate();
     ask_lagging_replicas(core, plan);
-    let now_ms = core.env.now_ms();
-    core.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes, now_ms);
+    core.pause.start(PauseReason::Shutdown, u64::MAX, PauseScope::Writes);
     core.update_expired_keys_mode();
     report_paused(core, plan);
 }

@@ -122,7 +122,7 @@ impl Info {
             let mut parts = section.collect(core, &memory, for_ingress);
             // No metric has these fields.
             if let (Section::Clients, [Part::Fields(fields)]) = (section, &mut parts[..]) {
-                core.pause.add_fields(core.env.now_ms(), fields);
+                core.pause.add_fields(core.env.bus_now(), fields);
             }
             (title, parts)
         };

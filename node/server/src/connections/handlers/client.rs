@@ -111,9 +111,8 @@ pub fn pause(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     let ms = parse_integer(call.args[2]).ok_or(BAD_PAUSE)?;
     let ms = u64::try_from(ms).map_err(|_| NEGATIVE_PAUSE)?;
-    let now_ms = core.env.now_ms();
-    let until = now_ms.checked_add(ms).filter(|t| *t < i64::MAX as u64);
-    core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope, now_ms);
+    let until = core.env.bus_now().checked_add(ms).filter(|t| *t < i64::MAX as u64);
+    core.pause.start(PauseReason::Client, until.ok_or(BAD_PAUSE)?, scope);
     core.update_expired_keys_mode();
     call.client.reply_mut().ok();
     Ok(())

@@ -13,7 +13,7 @@ use crate::core::Core;
 pub(super) fn is_free(core: &Core) -> bool {
     let is_in_script = core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
     // A failover counts on the offset.
-    let is_paused = core.cluster.myself().is_master() && core.pause.holds(WRITE, core.env.now_ms());
+    let is_paused = core.cluster.myself().is_master() && core.pause.holds(WRITE);
     let is_running = core.alignment.has_begun && !core.shared.shutdown.is_requested();
     is_running && !is_in_script && !is_paused && !core.loading.is_loading()
 }

@@ -63,7 +63,7 @@ pub fn is_read_only_replica(core: &Core) -> bool {
 
 /// Whether the cluster is up, and no pause or migration holds commands back.
 pub fn holds_nothing_back(core: &Core) -> bool {
-    core.cluster.is_ok() && core.pause.until_ms(core.env.now_ms()).is_none() && !core.migration.holds_writes()
+    core.cluster.is_ok() && !core.pause.is_on() && !core.migration.holds_writes()
 }
 
 /// Whether a command for all cores must wait. Keys that are granted, or that MIGRATE is sending, would be seen twice.

@@ -104,12 +104,7 @@ pub(super) async fn end_failover(core: &RefCell<Core>, has_succeeded: bool) {
 /// Begins or ends the pause of writes for FAILOVER.
 fn pause_for_replica(core: &mut Core, is_paused: bool) {
     if is_paused {
-        core.pause.start(
-            PauseReason::ProcessFailover,
-            i64::MAX as u64,
-            PauseScope::Writes,
-            core.env.now_ms(),
-        );
+        core.pause.start(PauseReason::ProcessFailover, i64::MAX as u64, PauseScope::Writes);
     } else {
         core.pause.stop(PauseReason::ProcessFailover);
         core.resume_paused();

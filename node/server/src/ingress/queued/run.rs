@@ -17,7 +17,7 @@ use crate::mesh::gates::{Admits, Promise};
 
 /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
 fn can_run(core: &Core) -> Admits {
-    if core.pause.until_ms(core.env.now_ms()).is_some() {
+    if core.pause.is_on() {
         Admits::Messages
     // A lease can end at any moment, so synchronous replication allows no promise to a transaction on several cores.
     } else if core.cluster.config().synchronous || core.loading.is_loading() {

@@ -52,8 +52,8 @@ pub fn claim_if_emptied(core: &mut Core, call: &mut Call<'_>, slot: Slot, words:
     spawn_between_scripts(core, move |core| async move {
         await_answer(&core, slot, Instant::now() + PATIENCE).await;
         let core = &mut *core.borrow_mut();
-        let is_overtaken = core.cluster.importing_from(slot).is_none() && !core.cluster.serves(slot)
-            || core.pause.until_ms(core.env.now_ms()).is_some();
+        let is_overtaken =
+            core.cluster.importing_from(slot).is_none() && !core.cluster.serves(slot) || core.pause.is_on();
         let waits = match () {
             () if is_overtaken || core.cluster.awaits_other_holder(slot) => Err(NO_ANSWER),
             () if core.cluster.is_split(slot) => Err(Error::text(format!(

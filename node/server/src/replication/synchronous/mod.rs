@@ -129,7 +129,7 @@ fn confirmation_timeout_ms(env: &Env) -> u64 {
 }
 
 fn is_paused(core: &Core) -> bool {
-    core.pause.is_for_failover(core.env.now_ms())
+    core.pause.is_for_failover()
 }
 
 /// Counters that change when a command uses keys.
