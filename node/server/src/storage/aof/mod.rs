@@ -255,7 +255,12 @@ impl Aof {
         Ok(files)
     }
 
-    /// After the files were loaded: whether they had stopped getting the writes.
+    /// Whether the files had stopped getting the writes.
+    pub(super) fn has_outdated_files(&self) -> bool {
+        self.folder.is_outdated()
+    }
+
+    /// The same as the last step of loading. It lets [`Aof::accept_as_current`] act, so the cluster must hear of it at once.
     pub(super) fn check_outdated(&mut self) -> bool {
         self.is_outdated = self.folder.is_outdated();
         self.is_outdated

@@ -50,7 +50,7 @@ impl Aof {
         }
         folder.mark_next_outdated();
         folder.save_manifest(&manifest)?;
-        if !self.is_outdated {
+        if !self.has_outdated_files() {
             folder.clear_outdated();
         }
         self.former = Some((

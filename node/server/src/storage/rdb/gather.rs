@@ -75,7 +75,7 @@ pub(in crate::storage) struct Gathered {
 pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Option<String>) -> Gathered {
     let is_adopted = author.is_some_and(|id| id != core.borrow_mut().cluster.my_id().to_string());
     // Slots may have moved since an outdated AOF got its last write.
-    let had_other_slots = is_adopted || core.borrow_mut().aof.check_outdated();
+    let had_other_slots = is_adopted || core.borrow().aof.has_outdated_files();
     let (own, offered) = offer_files(&mut core.borrow_mut(), had_other_slots);
     wait_for_siblings(core).await;
     let mut files = files_for(&core.borrow_mut(), &own);
