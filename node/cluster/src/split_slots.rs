@@ -122,6 +122,9 @@ impl Cluster {
     pub fn report_keys(&mut self, to: NodeId, slot: Slot, has_keys: bool, now: u64) {
         // The keys of a node that has been replaced are with its successor.
         let Some(to) = self.nodes.find(to).filter(|_| self.myself().is_master()) else { return };
+        if has_keys && self.slots.owner(slot) == Some(to) && !self.same_shard(to, self.me) {
+            self.keep_open(slot, to);
+        }
         if has_keys || self.may_be_replaced() {
             self.slots.collectors.insert(slot, to);
             self.send_about(slot, to, kind::HAS_KEYS);
@@ -130,6 +133,16 @@ impl Cluster {
             self.send_about(slot, to, kind::HAS_NONE);
         }
         self.finish(now);
+    }
+
+    /// Shows that this node has keys of `slot` which its `owner` waits for. In a closed slot, a restart would drop them, and
+    /// tools would find only those of database 0.
+    fn keep_open(&mut self, slot: Slot, owner: NodeIndex) {
+        if self.importing_from(slot).is_none() && self.migrating_to(slot).is_none() {
+            self.slots.importing.insert(slot, owner);
+            self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Importing(self.nodes[owner].id)));
+            self.save_later(true);
+        }
     }
 
     /// The node that was told that this one has keys of `slot`.

@@ -57,6 +57,24 @@ fn redis_cli_stops_at_keys_that_it_has_left_behind() {
 }
 
 #[test]
+fn the_keys_that_a_repair_has_left_behind_survive_a_restart() {
+    let mut server = Server::start(2, &["--cluster-databases", "2", "--appendonly", "yes"]);
+    expect(&mut server.client(), "SELECT 1;SET b kept", "+OK");
+    move_half(&server);
+    expect(&mut server.client(), "DEL {b}2", ":1");
+    // It makes the second core the owner, and sees no key on the first.
+    _ = manage(&["fix", &address(&server.process)]);
+    wait_until("the slot is open where the key is", || {
+        server.core(0).line("CLUSTER NODES").text().contains("[3300-")
+    });
+    assert!(server.process.end());
+    server.process.restart(&[]).unwrap();
+    server.wait_until_ready();
+    expect(&mut server.client(), "GET {b}1", "moved");
+    expect(&mut server.client(), "SELECT 1;GET b", "kept");
+}
+
+#[test]
 fn no_key_changes_its_database_in_a_half_moved_slot() {
     let server = Server::start(2, &[]);
     move_half(&server);
