@@ -45,11 +45,17 @@ impl Cluster {
         reply
     }
 
-    /// Takes a new epoch when `sender` has the same epoch and a greater ID.
+    /// Takes a new epoch when `sender` has the same epoch and a greater ID, or was replaced by this node.
     pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeIndex, epoch: u64) {
         let (myself, other) = (self.myself(), &self.nodes[sender]);
         let collides = myself.is_master() && other.is_master() && epoch == myself.config_epoch;
-        if !collides || self.config.is_group || other.config_epoch != epoch || other.id <= myself.id {
+        if !collides || self.config.is_group || other.config_epoch != epoch {
+            return;
+        }
+        // A master can take an epoch just before it fails, unheard. A collision must not win it the slots of its successor.
+        let holds_back =
+            epoch != 0 && (self.may_be_replaced() || self.same_shard(sender, self.me) && !self.is_ok());
+        if self.predecessor != Some((other.id, epoch)) && (holds_back || other.id <= myself.id) {
             return;
         }
         if epoch == 0 && self.awaits_formation() {

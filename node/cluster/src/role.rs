@@ -213,7 +213,9 @@ impl Cluster {
             self.replication.offset = 0; // The offset refers to another replication history.
             (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(false), false);
         }
-        let has_made_way = self.manual.replica == Some(master) && !full_sync;
+        // It can return with an epoch that it took just before it failed.
+        let is_predecessor = self.predecessor.take().is_some_and(|(id, _)| id == self.nodes[master].id);
+        let has_made_way = (self.manual.replica == Some(master) || is_predecessor) && !full_sync;
         self.made_way_at = if has_made_way { self.clock } else { 0 };
         self.follow_master();
         self.reset_manual_failover();
@@ -258,6 +260,7 @@ impl Cluster {
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
         self.promoted_at = now;
+        self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();
         self.doubt_grants_of(old_master);
         self.doubt_slots_of_earlier_masters(old_master);

@@ -108,7 +108,9 @@ pub struct Cluster {
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
-    /// When this node last made way for its master in a manual failover, with all data; 0 if it has not.
+    /// The master that this node has replaced, and the epoch of that failover, until that node is known as a replica.
+    pub(crate) predecessor: Option<(NodeId, u64)>,
+    /// When this node last made way with all data, in a manual failover or for its predecessor; 0 if it has not.
     pub(crate) made_way_at: u64,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,
@@ -187,6 +189,7 @@ impl Cluster {
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
             leaving: None,
+            predecessor: None,
             made_way_at: 0,
             promoted_at: 0,
             restart: None,
@@ -324,6 +327,7 @@ impl Cluster {
         }
         self.nodes[replica].master = master;
         if let Some(master) = master {
+            self.predecessor.take_if(|(id, _)| *id == self.nodes[replica].id);
             let mut replicas = std::mem::take(&mut self.nodes[master].replicas);
             self.nodes.replicated += usize::from(replicas.is_empty());
             replicas.push(replica);

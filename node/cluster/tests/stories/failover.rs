@@ -1,7 +1,7 @@
 //! Node failures: suspicion, FAIL, election, promotion and return.
 
 use crate::kit::{Net, config};
-use cluster::{Config, Effect, Flags, NoFailover, State, wire};
+use cluster::{Cluster, Config, Effect, Flags, NoFailover, Random, State, wire};
 
 /// Advances the time until the condition holds, and returns how long that took, ms.
 pub fn until(net: &mut Net, what: &str, limit: u64, condition: impl Fn(&Net) -> bool) -> u64 {
@@ -340,4 +340,40 @@ fn a_winner_is_not_replaced_for_having_failed_as_a_replica() {
     assert!(net.logged(0, "FAIL message received") && net.nodes[0].myself().is_replica());
     assert!(!net.nodes[0].find_node(id).unwrap().is_failed());
     assert!(!net.logged(0, "Start of election"));
+}
+
+/// Kills master `old` and lets its replica take over. It returns with an epoch that it took unheard, and that is so far
+/// `ahead` of its successor's.
+fn return_with_an_unheard_epoch(old: usize, ahead: u64) -> Net {
+    let mut net = Net::cluster(3, 3);
+    net.kill(old);
+    until(&mut net, "promotion", 10_000, |net| net.nodes[old + 3].myself().is_master());
+    let [known, elected] = [old, old + 3].map(|i| net.nodes[i].myself().config_epoch);
+    let text = net.nodes[old]
+        .nodes_conf()
+        .replace(&format!(" {known} connected "), &format!(" {} connected ", elected + ahead));
+    net.nodes[old] = Cluster::load(&text, config(old), Random::from_number(1), net.now).unwrap();
+    assert_eq!(net.nodes[old].myself().config_epoch, elected + ahead);
+    net.restart(old);
+    net
+}
+
+#[test]
+fn a_successor_wins_the_collision_with_its_predecessor() {
+    for old in 0..3 {
+        let mut net = return_with_an_unheard_epoch(old, 0);
+        net.with(old, |node, now| node.log_loaded(false, now));
+        net.advance(5000);
+        assert!(net.nodes[old].myself().is_replica() && net.nodes[old + 3].myself().is_master(), "{old}");
+    }
+}
+
+#[test]
+fn a_predecessor_with_a_newer_epoch_and_older_data_gives_way_again() {
+    let mut net = return_with_an_unheard_epoch(0, 1);
+    net.unlinked.insert(3);
+    net.offsets.insert(0, 0);
+    net.with(0, |node, now| node.snapshot_loaded(0, now));
+    until(&mut net, "the return of the data", 10_000, |net| net.nodes[0].myself().is_replica());
+    assert!(net.nodes[3].myself().is_master());
 }
