@@ -246,7 +246,11 @@ fn slots_that_are_granted_late_or_unasked_are_not_claimed() {
 
     let link = pair.pause_import();
     let env = &pair.target.env;
-    env.set_clock(env.now_ms() + env.config().cluster.manual_failover_timeout / 4 + 1);
+    let asked_ms = env.bus_now() - env.config().cluster.manual_failover_timeout / 4 - 1;
+    // The system clock has stepped back meanwhile.
+    env.set_clock(asked_ms);
+    let import = pair.target.migration.imports.of_mut(pair.target.clients.session_at(link)).unwrap();
+    import.progress.begin_wait(asked_ms);
     pair.target.request(link, "CLUSTER SYNCSLOTS FAILOVER-GRANTED");
     pair.assert_import_failed(link, "Slots were granted too late");
 }

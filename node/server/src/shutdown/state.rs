@@ -257,7 +257,7 @@ pub struct Plan {
     /// The number of this shutdown.
     pub(super) attempt: u64,
     pub(super) flags: u32,
-    /// The core waits for its replicas until then; Unix time in ms.
+    /// The core waits for its replicas until then, by the clock of the bus.
     pub(super) until_ms: u64,
 }
 

@@ -27,7 +27,7 @@ pub enum Action {
 
 /// Goes to the next step of the `requested` shutdown if it is time, or returns what must be done for that.
 pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>) -> Option<Action> {
-    let (step, now_ms) = (core.shutdown.step(), core.env.now_ms());
+    let (step, now_ms) = (core.shutdown.step(), core.env.bus_now());
     match step {
         Step::None => return begin_steps(core, requested?),
         _ if requested.map(|(attempt, _)| attempt) != step.plan().map(|plan| plan.attempt) => {
@@ -87,7 +87,7 @@ pub fn advance_steps(core: &mut Core, requested: Option<(u64, ShutdownRequest)>)
 
 /// Cancels the exports.
 fn begin_steps(core: &mut Core, (attempt, request): (u64, ShutdownRequest)) -> Option<Action> {
-    let (config, now_ms) = (core.env.config(), core.env.now_ms());
+    let (config, now_ms) = (core.env.config(), core.env.bus_now());
     let mut flags = request.flags(config);
     if core.loading.is_loading() {
         flags = flags & !flag::SAVE | flag::NOSAVE | flag::NOW;
@@ -105,7 +105,7 @@ fn begin_steps(core: &mut Core, (attempt, request): (u64, ShutdownRequest)) -> O
 
 /// Asks a replica to take over, or else has writes paused at once.
 fn leave_cluster(core: &mut Core, plan: Plan) -> Option<Action> {
-    let (config, now_ms) = (core.env.config(), core.env.now_ms());
+    let (config, now_ms) = (core.env.config(), core.env.bus_now());
     let is_requested = plan.has(flag::FAILOVER) && !core.loading.is_loading();
     let fails_over = is_requested || (config.ringmaster.shutdown_failover && now_ms < plan.until_ms);
     let (now, leaves_group) = (core.env.bus_now(), config.is_replicated());
@@ -128,7 +128,7 @@ pub fn stay(core: &mut Core) {
 }
 
 fn waits_for_replicas(core: &Core, plan: Plan) -> bool {
-    core.env.now_ms() < plan.until_ms && core.replication.lagging_replicas() > 0
+    core.env.bus_now() < plan.until_ms && core.replication.lagging_replicas() > 0
 }
 
 /// Asks the replicas for their offsets, if the core is going to wait for any.

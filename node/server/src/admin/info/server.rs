@@ -60,7 +60,7 @@ pub fn add_server(core: &Core, for_ingress: bool, fields: &mut Fields) {
     fields.first("ringmaster_port", nth_port(env.config().main_port(), usize::from(env.index())));
     fields.first("ringmaster_bus_port", env.location().bus_port());
     fields.first("ringmaster_ingress_port", process.ingress_port());
-    fields.max("shutdown_in_milliseconds", core.shutdown.remaining_ms(env.now_ms()));
+    fields.max("shutdown_in_milliseconds", core.shutdown.remaining_ms(env.bus_now()));
     fields.first("listener0", listener(core, port));
 }
 

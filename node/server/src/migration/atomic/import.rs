@@ -69,7 +69,7 @@ impl Migration {
 
     /// Records that `sender` has sent `word`. `None` if its import has ended.
     fn advance_import(&mut self, env: &Env, sender: SessionId, word: &str) -> Option<Step> {
-        let (Import { name, progress, .. }, now_ms) = (self.imports.of_mut(sender)?, env.now_ms());
+        let (Import { name, progress, .. }, now_ms) = (self.imports.of_mut(sender)?, env.bus_now());
         if progress.is_granted_by(word) {
             // The source grants the slots in the first half of its pause. This check uses up at most another quarter,
             // which leaves a quarter for the claim to reach the source.

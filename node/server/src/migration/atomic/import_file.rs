@@ -81,7 +81,7 @@ fn begin_securing_import(core: &mut Core, sender: SessionId, response: &'static 
                 |core: &Core| core.migration.imports.of(sender).is_some() && progress.error().is_none();
             if storage::secure_aofs(&core, is_awaited).await {
                 let core = &mut *core.borrow_mut();
-                let now_ms = core.env.now_ms();
+                let now_ms = core.env.bus_now();
                 core.migration
                     .imports
                     .of_mut(sender)

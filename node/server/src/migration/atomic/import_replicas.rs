@@ -28,7 +28,7 @@ pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'
             |core: &Core| core.migration.imports.of(sender).is_some() && Instant::now() < deadline;
         let is_replicated = replicas_reach(&core, offset, is_awaited).await;
         let core = &mut *core.borrow_mut();
-        let now_ms = core.env.now_ms();
+        let now_ms = core.env.bus_now();
         let Some(import) = core.migration.imports.of_mut(sender).filter(|_| is_replicated) else {
             return fail_unsaved_import(core, sender, REPLICAS_LAG);
         };

@@ -16,7 +16,7 @@ pub struct Import {
     pub(super) slots: SlotSet,
     /// The connection of the source.
     pub(super) sender: SessionId,
-    pub(super) progress: Progress,
+    pub(in crate::migration) progress: Progress,
 }
 
 /// The stages of an import.
@@ -35,7 +35,7 @@ enum Stage {
 #[derive(Default)]
 pub struct Progress {
     stage: Stage,
-    /// When this stage began, unix ms.
+    /// When this stage began, by the clock of the bus.
     since_ms: u64,
     /// When the source last sent something, unix ms.
     heard_ms: u64,
