@@ -55,14 +55,17 @@ impl Cluster {
         // A master can take an epoch just before it fails, unheard. A collision must not win it the slots of its successor.
         let holds_back =
             epoch != 0 && (self.may_be_replaced() || self.same_shard(sender, self.me) && !self.is_ok());
-        if self.predecessor != Some((other.id, epoch)) && (holds_back || other.id <= myself.id) {
+        let is_successor = self.predecessor == Some((other.id, epoch));
+        if !is_successor && (holds_back || other.id <= myself.id) {
             return;
         }
         if epoch == 0 && self.awaits_formation() {
             return; // All new nodes collide, and the plan gives each master an epoch of its own.
         }
         let label = other.label();
-        self.renew_claims(self.current_epoch + 1);
+        // A predecessor that does not hold back takes the next one at the same time.
+        self.renew_claims(self.current_epoch + 1 + u64::from(is_successor));
+        self.todo.announce |= is_successor;
         let epoch = self.current_epoch;
         self.log_routine(format!("configEpoch collision with node {label}. configEpoch set to {epoch}"));
     }
