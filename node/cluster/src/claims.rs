@@ -145,7 +145,7 @@ impl Cluster {
         }
         let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !self.is_arriving(slot);
         if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
-            self.slots.importing.insert(slot, claimer);
+            self.keep_open(slot, claimer);
         } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
             taken.is_unasked |= owner == Some(self.me) && !self.is_granted_within_shard(slot);

@@ -185,6 +185,7 @@ impl Cluster {
             // The operator gives up the keys that the other node has.
             self.close_slot_in_shard(slot);
         }
+        self.slots.kept_open.remove(slot);
         // A SETSLOT NODE may be waiting to hear of the source's keys.
         if !matches!(action, SetSlot::Importing(_)) || self.importing_from(slot).is_none() {
             self.slots.splits.remove(&slot);

@@ -42,6 +42,8 @@ pub(crate) struct Slots {
     pub(crate) splits: BTreeMap<Slot, Split>,
     /// Slots for which this is that other node, with the nodes that have asked.
     pub(crate) collectors: BTreeMap<Slot, NodeIndex>,
+    /// Those of them that are importing only for as long as they have keys.
+    pub(crate) kept_open: SlotSet,
     /// Slots being imported by this node, with their sources.
     pub(crate) importing: BTreeMap<Slot, NodeIndex>,
     /// Slots whose owner stopped claiming them before any other node claimed them. They stay assigned, so that clients
@@ -80,6 +82,7 @@ impl Slots {
             migrating: BTreeMap::new(),
             interrupted: SlotSet::default(),
             splits: BTreeMap::new(),
+            kept_open: SlotSet::default(),
             collectors: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),

@@ -130,6 +130,10 @@ impl Cluster {
             self.send_about(slot, to, kind::HAS_KEYS);
         } else {
             self.slots.collectors.remove(&slot);
+            if self.importing_from(slot) == Some(to) && self.slots.kept_open.remove(slot) {
+                self.close_slot_in_shard(slot);
+                self.save_later(false);
+            }
             self.send_about(slot, to, kind::HAS_NONE);
         }
         self.finish(now);
@@ -137,9 +141,10 @@ impl Cluster {
 
     /// Shows that this node has keys of `slot` which its `owner` waits for. In a closed slot, a restart would drop them, and
     /// tools would find only those of database 0.
-    fn keep_open(&mut self, slot: Slot, owner: NodeIndex) {
-        if self.importing_from(slot).is_none() && self.migrating_to(slot).is_none() {
+    pub(crate) fn keep_open(&mut self, slot: Slot, owner: NodeIndex) {
+        if self.importing_from(slot).is_none() {
             self.slots.importing.insert(slot, owner);
+            self.slots.kept_open.insert(slot);
             self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Importing(self.nodes[owner].id)));
             self.save_later(true);
         }
@@ -164,6 +169,10 @@ impl Cluster {
     pub(crate) fn split_message_received(&mut self, sender: NodeIndex, kind: u8, payload: &[u8]) {
         let Some(slot) = payload.try_into().ok().map(u16::from_be_bytes).and_then(Slot::new) else { return };
         if kind == kind::QUESTION {
+            if self.serves(slot) && self.migrating_to(slot) == Some(sender) && !self.is_split(slot) {
+                // The target may have closed the slot, and must learn that its keys still count.
+                self.send_about(slot, sender, kind::QUESTION);
+            }
             return self.effects.push_back(Effect::ReportKeys { to: self.nodes[sender].id, slot });
         }
         let (target, collects) = (self.migrating_to(slot), self.serves(slot) && self.is_collected(slot));

@@ -75,6 +75,19 @@ fn the_keys_that_a_repair_has_left_behind_survive_a_restart() {
 }
 
 #[test]
+fn a_cancelled_import_stays_open_for_as_long_as_it_has_keys() {
+    let server = Server::start(2, &[]);
+    move_half(&server);
+    let is_open = |core| server.core(core).line("CLUSTER NODES").text().contains("[3300-");
+    expect(&mut server.core(1), "CLUSTER SETSLOT 3300 STABLE", "+OK");
+    assert!(is_open(1));
+    expect(&mut server.core(0), "CLUSTER SETSLOT 3300 STABLE", "+OK");
+    expect(&mut server.core(1), &format!("MIGRATE 127.0.0.1 {} {{b}}1 0 30000", server.process.port), "+OK");
+    wait_until("both close the slot", || !is_open(0) && !is_open(1));
+    expect(&mut server.client(), "GET {b}1", "moved");
+}
+
+#[test]
 fn no_key_changes_its_database_in_a_half_moved_slot() {
     let server = Server::start(2, &[]);
     move_half(&server);
