@@ -130,7 +130,7 @@ impl Core {
             self.data.keys_mut().shrink_all();
             self.migration.close_idle_connections(self.env.now_ms());
             if is_whole {
-                if let Some(since) = self.node.promoted_at() {
+                if let Some(since) = self.node.promoted_at().filter(|_| !self.pause.is_on()) {
                     let importing = self.migration.importing_slots().collect();
                     if writes::delete_unowned_keys(self, since, &importing) {
                         self.node.forget_promotion();

@@ -7,7 +7,7 @@
 use base::probe::Mark;
 use base::{Slot, probe};
 use bytes::Bytes;
-use cluster::SlotSet;
+use cluster::{MoveNote, SlotSet};
 use commands::Class;
 use runtime::log::notice;
 use store::{DbIndex, SlotTable};
@@ -117,7 +117,10 @@ pub fn delete_unowned_keys(core: &mut Core, since: u64, importing: &SlotSet) -> 
         probe::mark(Mark::SuccessorDeletesImportedKeys);
         let count = unowned.confirmed.len();
         notice!("Deleting the keys of {count} slots that the old primary was importing when it failed.");
+        let slots = unowned.confirmed.into_iter().collect();
+        // A replica may know of an offer that this node does not, and would take the slots without their keys.
+        core.replication.send_move_note(&core.cluster, MoveNote::Dropped, &slots);
+        delete_slots(core, &slots);
     }
-    delete_slots(core, &unowned.confirmed.into_iter().collect());
     !unowned.has_unconfirmed
 }
