@@ -231,7 +231,9 @@ impl ReplyQueue {
     /// Like [`ReplyQueue::fill`], for a large reply.
     pub fn fill_long(&mut self, reply_seq: u32, long: Reply, proto: Proto) {
         match self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
-            Some(entry @ ReplyEntry::Pending) => *entry = ReplyEntry::Long(Box::new(long)),
+            Some(entry @ ReplyEntry::Pending) if !matches!(long.as_plain(), Some([CONFIRMATION, _, _])) => {
+                *entry = ReplyEntry::Long(Box::new(long))
+            }
             _ => self.fill(reply_seq, &to_bytes(&long), proto),
         }
     }
@@ -403,6 +405,17 @@ mod tests {
             let bytes = to_bytes(&self.0.ready);
             String::from_utf8(bytes).unwrap()
         }
+    }
+
+    #[test]
+    fn a_confirmation_of_the_own_core_is_no_reply() {
+        let (mut queue, confirmation) = (Queue::default(), || crate::client::gather::confirmation(2));
+        let script = queue.push(ReplyEntry::Pending);
+        queue.0.fill_long(script, confirmation(), Proto::Resp2);
+        queue.fill(script, b":1\r\n");
+        assert_eq!(queue.ready(), "");
+        queue.fill(script, &to_bytes(&confirmation()));
+        assert_eq!(queue.ready(), ":1\r\n");
     }
 
     #[test]
