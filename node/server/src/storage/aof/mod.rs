@@ -260,7 +260,7 @@ impl Aof {
         self.folder.is_outdated()
     }
 
-    /// The same as the last step of loading. It lets [`Aof::accept_as_current`] act, so the cluster must hear of it at once.
+    /// Like [`Aof::has_outdated_files`], but lets [`Aof::accept_as_current`] remove the mark. Call it only at the end of loading.
     pub(super) fn check_outdated(&mut self) -> bool {
         self.is_outdated = self.folder.is_outdated();
         self.is_outdated
