@@ -8,11 +8,18 @@ use resp::{ParsedReply, Proto, Reply, ReplyHeader, parse_header};
 const NOT_BUSY: &[u8] = b"-NOTBUSY ";
 
 /// The first byte of a [`confirmation`]. No reply begins with it.
-pub(super) const CONFIRMATION: u8 = 0;
+const CONFIRMATION: u8 = 0;
 
 /// The answer of each of so many `cores` for which a reply must wait. One of them sends that reply afterwards.
 pub fn confirmation(cores: u16) -> Reply {
     Reply::from_encoded([&[CONFIRMATION][..], &cores.to_le_bytes()].concat(), Proto::default())
+}
+
+/// The number of cores, if `answer` is a [`confirmation`].
+#[inline]
+pub(super) fn confirming_cores(answer: &[u8]) -> Option<u16> {
+    let &[CONFIRMATION, low, high] = answer else { return None };
+    Some(u16::from_le_bytes([low, high]))
 }
 
 /// How the parts become one reply.

@@ -13,7 +13,7 @@ use base::Slot;
 use resp::{Mark, Proto, Reply};
 
 use crate::client::assembly::Assembly;
-use crate::client::gather::{CONFIRMATION, PartialReply, ReplyMerge};
+use crate::client::gather::{PartialReply, ReplyMerge, confirming_cores};
 use crate::client::pending_report::{PendingReport, ReportPart};
 
 /// An entry of the queue.
@@ -179,7 +179,7 @@ impl ReplyQueue {
     pub fn release_next(&mut self, reply_seq: u32, resp: &[u8], own: &Reply) -> bool {
         let is_next =
             reply_seq == self.first_seq && matches!(self.entries.front(), Some(ReplyEntry::Pending));
-        if !is_next || !self.muted.is_empty() || matches!(resp, [CONFIRMATION, _, _]) {
+        if !is_next || !self.muted.is_empty() || confirming_cores(resp).is_some() {
             return false;
         }
         self.ready.raw(resp);
@@ -204,10 +204,10 @@ impl ReplyQueue {
     /// Stores a reply, or a part of one, in its entry.
     pub fn fill(&mut self, reply_seq: u32, resp: &[u8], proto: Proto) {
         let at = reply_seq.wrapping_sub(self.first_seq) as usize;
-        if let (&[CONFIRMATION, low, high], Some(entry @ ReplyEntry::Pending)) =
-            (resp, self.entries.get_mut(at))
+        if let (Some(cores), Some(entry @ ReplyEntry::Pending)) =
+            (confirming_cores(resp), self.entries.get_mut(at))
         {
-            let parts = usize::from(u16::from_le_bytes([low, high])) + 1;
+            let parts = usize::from(cores) + 1;
             *entry = ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::FirstSuccess, parts)));
         }
         match self.entries.get_mut(at) {
@@ -231,7 +231,7 @@ impl ReplyQueue {
     /// Like [`ReplyQueue::fill`], for a large reply.
     pub fn fill_long(&mut self, reply_seq: u32, long: Reply, proto: Proto) {
         match self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
-            Some(entry @ ReplyEntry::Pending) if !matches!(long.as_plain(), Some([CONFIRMATION, _, _])) => {
+            Some(entry @ ReplyEntry::Pending) if long.as_plain().and_then(confirming_cores).is_none() => {
                 *entry = ReplyEntry::Long(Box::new(long))
             }
             _ => self.fill(reply_seq, &to_bytes(&long), proto),
