@@ -275,13 +275,20 @@ pub async fn consumers(world: &'static World, machine: usize) -> Result<String, 
 }
 
 /// Checks, by its reply to INFO, that a master hears from its replicas how far they are. WAIT depends on that.
-fn replicas_acknowledge(node: Node, info: &Value) -> Result<(), Unmet> {
+async fn replicas_acknowledge(world: &'static World, node: Node) -> Result<(), Unmet> {
     /// The pings since the last acknowledgement.
     const SLACK: i64 = 50;
+    let mut info = answer(world, node, "INFO replication").await?;
+    let wanted = info.number("master_repl_offset");
     let is_behind = |line: &&str| {
         let offset = line.split(',').find_map(|field| field.strip_prefix("offset=")?.parse::<i64>().ok());
-        offset.is_some_and(|offset| offset + SLACK < info.number("master_repl_offset"))
+        offset.is_some_and(|offset| offset + SLACK < wanted)
     };
+    if info.text().lines().any(|line| is_behind(&line)) && !world.setup.link_delay.is_zero() {
+        // The reads of these checks renew the lease of a synchronous master, and the answer may be on its way.
+        kernel::sleep(2 * world.setup.link_delay).await;
+        info = answer(world, node, "INFO replication").await?;
+    }
     match info.text().lines().find(is_behind) {
         Some(line) => Err((HEALS, format!("{node} gets no acknowledgement from {line}"))),
         None => Ok(()),
@@ -295,7 +302,7 @@ async fn compare_replicas(world: &'static World, views: &[View]) -> Result<(), U
             views.iter().find(is_its_master).ok_or((HEALS, format!("{} has no master", replica.node)))?;
         // This can take a second, and only a new link can fail it.
         if world.history.borrow().disturbances() > 0 {
-            replicas_acknowledge(master.node, &answer(world, master.node, "INFO replication").await?)?;
+            replicas_acknowledge(world, master.node).await?;
         }
         let (wanted, found) = (digest(world, master.node).await?, digest(world, replica.node).await?);
         if wanted != found {
