@@ -224,7 +224,10 @@ impl Cluster {
     /// replace it.
     pub(crate) fn is_data_too_old(&self, now: u64) -> bool {
         let factor = self.config.replica_validity_factor;
-        let age = now.saturating_sub(self.replication.master_last_seen);
+        // A master that has made way had all data then, also if its successor fails before it has connected.
+        let is_intact = self.replication.offset > 0 && !self.replication.left_behind;
+        let made_way_at = if is_intact { self.made_way_at } else { 0 };
+        let age = now.saturating_sub(self.replication.master_last_seen.max(made_way_at));
         // Do not count the time it took to detect the failure.
         let age = if age > self.config.node_timeout { age - self.config.node_timeout } else { age };
         factor != 0 && age > self.config.repl_ping_period_s * 1000 + self.config.node_timeout * factor

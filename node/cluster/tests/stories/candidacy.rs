@@ -226,3 +226,18 @@ fn a_restarted_master_goes_on_without_a_replica_that_has_ended_is_forgotten_or_s
         until(&mut net, "service", 5000, |net| net.nodes[0].is_ok());
     }
 }
+
+#[test]
+fn a_master_that_has_made_way_replaces_a_successor_that_fails_before_it_has_connected() {
+    for has_data in [true, false] {
+        let mut net = shards(|_| {});
+        net.unlinked.insert(0);
+        net.ok(3, "failover");
+        until(&mut net, "demotion", TIMEOUT, |net| net.nodes[0].myself().is_replica());
+        net.offsets.insert(0, has_data.into());
+        net.advance(200);
+        net.kill(3);
+        net.advance(TIMEOUT + 3000);
+        assert_eq!(net.nodes[0].myself().is_master(), has_data);
+    }
+}
