@@ -227,6 +227,8 @@ marks! {
     BackgroundSaveFails,
     /// A save keeps the RDB file of a core that has not changed.
     SaveSkipsCore,
+    /// A start loads a snapshot whose keys are not exactly those of its replication offset.
+    StartLoadsInexactSnapshot,
     /// A save finds that two cores serve a slot, because it has just moved.
     SaveFindsSlotTwice,
     /// A start renames the files of a save that had written its manifest.
@@ -315,6 +317,8 @@ marks! {
     SlowCoreIsAwaited,
     /// A replica starts a failover for `cluster-role-balance`.
     ReplicaRestoresBalance,
+    /// It waits until its machine has given other masters away.
+    BalanceGivesFirst,
     /// A process has opened a trunk to another one.
     TrunkIsOpened,
     /// The heartbeat of a process saves a ping to one of its cores.

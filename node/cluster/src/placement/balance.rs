@@ -126,6 +126,17 @@ impl Cluster {
             && self.takeovers(any).is_some_and(|all| all.contains(&self.me))
     }
 
+    /// Whether this machine is to give masters away too, and would hold half of the votes if it took its new ones before that.
+    fn must_give_first(&self, mode: BalanceMode) -> bool {
+        let moves = self.takeovers(mode == BalanceMode::Auto).unwrap_or_default();
+        self.machines().into_iter().filter(|(_, here)| here.contains(&self.me)).any(|(_, here)| {
+            let votes =
+                here.iter().filter(|node| self.nodes[**node].is_voter() || moves.contains(node)).count();
+            let mut replaced = moves.iter().filter_map(|node| self.nodes[*node].master);
+            2 * votes >= self.size() && replaced.any(|master| here.contains(&master))
+        })
+    }
+
     /// Called periodically. `is_fit` says whether the server could take writes as a master.
     pub fn balance_roles(&mut self, mode: BalanceMode, is_fit: bool, now: u64) {
         let delay = if let BalanceMode::Restore(delay) = mode { delay } else { SETTLE_MS.1 };
@@ -148,12 +159,15 @@ impl Cluster {
             return;
         }
         let has_waited = balance.stable_since.is_some_and(|since| now >= since + delay);
+        // The other moves may never come.
+        let is_patient = balance.due_since.is_some_and(|since| now < since + delay + RETRY_MS);
         match self.myself().master {
             None => {
                 (self.role_balance.stands_in, self.todo.announce) = (false, true);
                 self.save_later(false);
             }
             Some(_) if mode == BalanceMode::Advise => self.advise_takeover(),
+            Some(_) if is_patient && self.must_give_first(mode) => probe::mark(Mark::BalanceGivesFirst),
             Some(master) if has_waited => self.try_takeover(master, now),
             Some(_) => {}
         }
