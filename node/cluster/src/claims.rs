@@ -423,7 +423,10 @@ impl Cluster {
 
     /// If a claim of `sender` is outdated, sends it an UPDATE about the new owner of the first such slot.
     pub(crate) fn correct_stale_claims(&mut self, sender: NodeIndex, header: &Header) {
-        if let Some((_, owner)) = self.outdated_claim(sender, header) {
+        // Within its shard, a sibling speaks for itself: only its own packet shows whether its successor must outbid it.
+        let speaks_for = |owner: NodeIndex| !(self.nodes[owner].sibling && self.same_shard(owner, sender));
+        if let Some((_, owner)) = self.outdated_claim(sender, header).filter(|(_, owner)| speaks_for(*owner))
+        {
             self.log_verbose(format!(
                 "Node {} has old slots configuration, sending an UPDATE message about {}",
                 self.nodes[sender].id, self.nodes[owner].id

@@ -6,8 +6,11 @@
 
 use crate::command_error::CommandError;
 use crate::effects::Save;
+use crate::health::{DownReason, State};
 use crate::node::NodeIndex;
+use crate::slot_set::slots_of;
 use crate::state::Cluster;
+use crate::wire::Header;
 
 impl Cluster {
     /// Gives this node a new greatest epoch without a vote; false when it already has the greatest.
@@ -45,27 +48,60 @@ impl Cluster {
         reply
     }
 
-    /// Takes a new epoch when `sender` has the same epoch and a greater ID, or was replaced by this node.
+    /// A master can take an epoch just before it fails, unheard. If it returns with that, its successor takes a greater one.
+    pub(crate) fn outbid_predecessor(&mut self, sender: NodeIndex, header: &Header, now: u64) {
+        let Some((_, elected)) = self.predecessor.filter(|(id, _)| *id == header.sender) else { return };
+        let is_threat = header.master.is_none() && header.config_epoch >= self.myself().config_epoch;
+        if !is_threat || self.config.is_group || self.may_be_replaced() {
+            return;
+        }
+        self.note_absence(now);
+        // After an absence, any other node of the shard may have served the slots.
+        let is_pair = || self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 2;
+        let outbids = match header.config_epoch == elected {
+            true => !self.was_absent || is_pair(),
+            false => !self.was_absent && self.is_returning_rival(sender, header),
+        };
+        if outbids {
+            // In a collision, a predecessor that does not hold back takes the next one at the same time.
+            self.renew_claims(self.max_epoch() + 2);
+            self.todo.announce = true;
+            let (label, epoch) = (self.nodes[sender].label(), self.current_epoch);
+            self.log_notice(format!("My former primary {label} has returned. configEpoch set to {epoch}"));
+        }
+    }
+
+    /// Whether `sender` claims slots of this node and does not serve yet. Where there is an in-sync set, that alone decides.
+    fn is_returning_rival(&self, sender: NodeIndex, header: &Header) -> bool {
+        let is_kept =
+            |slot| self.serves(slot) && !self.is_granted(slot) && self.migrating_to(slot) != Some(sender);
+        header.state_fail && !self.has_in_sync_set() && slots_of(header.slots).any(is_kept)
+    }
+
+    /// Notes if this node is cut off, or was stopped for the node timeout.
+    pub(crate) fn note_absence(&mut self, now: u64) {
+        self.was_absent |= self.state() == State::Fail(DownReason::Minority)
+            || now > self.next_tick.saturating_add(self.config.node_timeout);
+    }
+
+    /// Takes a new epoch when `sender` has the same epoch and a greater ID.
     pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeIndex, epoch: u64) {
         let (myself, other) = (self.myself(), &self.nodes[sender]);
         let collides = myself.is_master() && other.is_master() && epoch == myself.config_epoch;
         if !collides || self.config.is_group || other.config_epoch != epoch {
             return;
         }
-        // A master can take an epoch just before it fails, unheard. A collision must not win it the slots of its successor.
+        // A collision must not win a master the slots of its successor.
         let holds_back =
             epoch != 0 && (self.may_be_replaced() || self.same_shard(sender, self.me) && !self.is_ok());
-        let is_successor = self.predecessor == Some((other.id, epoch));
-        if !is_successor && (holds_back || other.id <= myself.id) {
+        if holds_back || other.id <= myself.id {
             return;
         }
         if epoch == 0 && self.awaits_formation() {
             return; // All new nodes collide, and the plan gives each master an epoch of its own.
         }
         let label = other.label();
-        // A predecessor that does not hold back takes the next one at the same time.
-        self.renew_claims(self.current_epoch + 1 + u64::from(is_successor));
-        self.todo.announce |= is_successor;
+        self.renew_claims(self.current_epoch + 1);
         let epoch = self.current_epoch;
         self.log_routine(format!("configEpoch collision with node {label}. configEpoch set to {epoch}"));
     }

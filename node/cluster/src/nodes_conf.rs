@@ -77,6 +77,8 @@ struct Parsed {
     in_doubt: SlotSet,
     given_up: SlotSet,
     once_granted: SlotSet,
+    kept_open: SlotSet,
+    predecessor: Option<(NodeId, u64)>,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
@@ -127,6 +129,8 @@ impl Cluster {
         if self.config.is_group {
             let _ =
                 write!(text, " wholeInBoot {} restarts {}", self.group.whole_in_boot, self.group.restarts);
+        } else if let Some((id, epoch)) = self.predecessor.filter(|(id, _)| self.nodes.find(*id).is_some()) {
+            let _ = write!(text, " predecessor {id}:{epoch}");
         }
         let in_doubt: SlotSet = self
             .slots
@@ -137,9 +141,12 @@ impl Cluster {
             .collect();
         let of_others = self.slots.not_claimed.iter().filter(|slot| !in_doubt.contains(*slot));
         let given_up: SlotSet = of_others.chain(self.slots.given_up.iter()).collect();
-        let once_granted = &self.slots.once_granted;
-        let sets =
-            [("slotsInDoubt", &in_doubt), ("slotsGivenUp", &given_up), ("slotsOnceGranted", once_granted)];
+        let sets = [
+            ("slotsInDoubt", &in_doubt),
+            ("slotsGivenUp", &given_up),
+            ("slotsOnceGranted", &self.slots.once_granted),
+            ("slotsKeptOpen", &self.slots_to_keep_open()),
+        ];
         for (name, slots) in sets.into_iter().filter(|(_, slots)| !slots.is_empty()) {
             let _ = write!(text, " {name} {}", slot_list(slots));
         }
@@ -243,43 +250,32 @@ impl Parsed {
         if !pairs.remainder().is_empty() {
             return Err("a variable has no value".into());
         }
-        for pair in pairs {
-            let target = match pair[0].to_ascii_lowercase().as_str() {
-                "currentepoch" => &mut self.epochs.0,
-                "lastvoteepoch" => &mut self.epochs.1,
-                "restarts" => &mut self.restarts,
-                "wholeinboot" => &mut self.whole_in_boot,
-                "formationplan" => &mut self.plan,
-                "removedseed" => {
-                    self.removed_seeds.push(pair[1].to_owned());
-                    continue;
-                }
-                "standsin" => &mut self.stands_in,
-                "slotsindoubt" => {
-                    self.in_doubt = read_slot_list(pair[1])?;
-                    continue;
-                }
-                "slotsgivenup" => {
-                    self.given_up = read_slot_list(pair[1])?;
-                    continue;
-                }
-                "slotsoncegranted" => {
-                    self.once_granted = read_slot_list(pair[1])?;
-                    continue;
-                }
-                name @ ("recentimport" | "offeredslots") => {
-                    let (giver, slots) = pair[1].split_once(':').ok_or("an import has no source")?;
-                    let list =
-                        if name == "recentimport" { &mut self.recent_imports } else { &mut self.offers };
-                    list.push((node_id(giver)?, read_slot_list(slots)?));
-                    continue;
-                }
-                _ => match self.in_sync.read_variable(pair[0], pair[1]) {
-                    Some(()) => continue,
-                    None => return Err(format!("the value of {} is malformed", pair[0])),
-                },
+        for (name, value) in pairs.map(|pair| (pair[0], pair[1])) {
+            let malformed = || format!("the value of {name} is malformed");
+            let of_node = || {
+                value.split_once(':').ok_or_else(malformed).and_then(|(id, rest)| Ok((node_id(id)?, rest)))
             };
-            *target = number(pair[1], pair[0])?;
+            let slots_of_node = || of_node().and_then(|(id, slots)| Ok((id, read_slot_list(slots)?)));
+            match name.to_ascii_lowercase().as_str() {
+                "currentepoch" => self.epochs.0 = number(value, name)?,
+                "lastvoteepoch" => self.epochs.1 = number(value, name)?,
+                "restarts" => self.restarts = number(value, name)?,
+                "wholeinboot" => self.whole_in_boot = number(value, name)?,
+                "formationplan" => self.plan = number(value, name)?,
+                "standsin" => self.stands_in = number(value, name)?,
+                "removedseed" => self.removed_seeds.push(value.to_owned()),
+                "slotsindoubt" => self.in_doubt = read_slot_list(value)?,
+                "slotsgivenup" => self.given_up = read_slot_list(value)?,
+                "slotsoncegranted" => self.once_granted = read_slot_list(value)?,
+                "slotskeptopen" => self.kept_open = read_slot_list(value)?,
+                "recentimport" => self.recent_imports.push(slots_of_node()?),
+                "offeredslots" => self.offers.push(slots_of_node()?),
+                "predecessor" => {
+                    let (id, epoch) = of_node()?;
+                    self.predecessor = Some((id, number(epoch, name)?));
+                }
+                _ => self.in_sync.read_variable(name, value).ok_or_else(malformed)?,
+            }
         }
         Ok(())
     }
@@ -387,7 +383,9 @@ impl Parsed {
                 if moved.migrating { &mut cluster.slots.migrating } else { &mut cluster.slots.importing };
             moves.insert(moved.slot, other);
         }
+        cluster.restore_kept_open(&self.kept_open);
         cluster.slots.interrupt_migrations();
+        cluster.predecessor = self.predecessor.filter(|_| cluster.myself().is_master());
         cluster.slots.once_granted = self.once_granted.iter().filter(|slot| cluster.serves(*slot)).collect();
         for (giver, slots) in self.recent_imports {
             let Some(giver) = cluster.nodes.find(giver) else { continue };

@@ -213,8 +213,9 @@ impl Cluster {
             self.replication.offset = 0; // The offset refers to another replication history.
             (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(false), false);
         }
-        // It can return with an epoch that it took just before it failed.
-        let is_predecessor = self.predecessor.take().is_some_and(|(id, _)| id == self.nodes[master].id);
+        // It can return with an epoch that it took just before it failed. After a restart, these data may be of any age.
+        let predecessor = self.predecessor.take().filter(|_| self.promoted_at != 0);
+        let is_predecessor = predecessor.is_some_and(|(id, _)| id == self.nodes[master].id);
         let has_made_way = (self.manual.replica == Some(master) || is_predecessor) && !full_sync;
         self.made_way_at = if has_made_way { self.clock } else { 0 };
         self.follow_master();
@@ -259,7 +260,7 @@ impl Cluster {
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
-        self.promoted_at = now;
+        (self.promoted_at, self.was_absent) = (now, false);
         self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();
         self.doubt_grants_of(old_master);

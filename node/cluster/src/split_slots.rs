@@ -13,6 +13,7 @@ use base::{NodeId, Slot};
 use crate::effects::Effect;
 use crate::node::NodeIndex;
 use crate::slot_commands::SetSlot;
+use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 use crate::wire::{Body, revision};
 
@@ -150,6 +151,25 @@ impl Cluster {
         }
     }
 
+    /// The imports that a restart must keep open, including those whose owner has yet to say if it waits for their keys.
+    pub(crate) fn slots_to_keep_open(&self) -> SlotSet {
+        let unanswered = self.slots.splits.keys().copied().filter(|slot| self.awaits_other_holder(*slot));
+        let closed = unanswered.filter(|slot| !self.serves(*slot) && self.importing_from(*slot).is_none());
+        closed
+            .chain(self.slots.importing.keys().copied().filter(|slot| self.slots.kept_open.contains(*slot)))
+            .collect()
+    }
+
+    /// Opens these imports again when `nodes.conf` is loaded.
+    pub(crate) fn restore_kept_open(&mut self, slots: &SlotSet) {
+        for slot in slots.iter() {
+            if let Some(owner) = self.slots.owner(slot).filter(|owner| !self.same_shard(*owner, self.me)) {
+                self.slots.importing.entry(slot).or_insert(owner);
+                self.slots.kept_open.insert(slot);
+            }
+        }
+    }
+
     /// The node that was told that this one has keys of `slot`.
     pub fn collector_of(&self, slot: Slot) -> Option<NodeId> {
         self.slots.collectors.get(&slot).map(|node| self.nodes[*node].id)
@@ -179,13 +199,17 @@ impl Cluster {
         let split = self.slots.splits.get_mut(&slot).filter(|split| target.unwrap_or(split.other) == sender);
         let Some(split) = split else { return };
         let is_first = !std::mem::replace(&mut split.is_answered, true);
+        if is_first && !self.serves(slot) && self.importing_from(slot).is_none() {
+            self.save_later(false); // See `slots_to_keep_open`.
+        }
         match kind {
             kind::HAS_KEYS if collects && is_first => self.log_warning(format!(
-                "Slot {slot} takes no writes while node {} has some of its keys. redis-cli --cluster fix moves them.",
+                "Slot {slot} takes no writes while node {} has some of its keys. \
+                 redis-cli --cluster fix moves them.",
                 self.nodes[sender].label()
             )),
             kind::HAS_NONE if collects => {
-self.close_slot_in_shard(slot);
+                self.close_slot_in_shard(slot);
                 self.save_later(self.config.syncs_set_slot);
             }
             kind::HAS_NONE => _ = self.slots.splits.remove(&slot),

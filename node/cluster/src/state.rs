@@ -110,6 +110,8 @@ pub struct Cluster {
     pub(crate) predecessor_paused_at: Option<i64>,
     /// The master that this node has replaced, and the epoch of that failover, until that node is known as a replica.
     pub(crate) predecessor: Option<(NodeId, u64)>,
+    /// Whether this node has restarted, stalled or been cut off since that failover.
+    pub(crate) was_absent: bool,
     /// When this node last made way with all data, in a manual failover or for its predecessor; 0 if it has not.
     pub(crate) made_way_at: u64,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
@@ -190,6 +192,7 @@ impl Cluster {
             predecessor_paused_at: None,
             leaving: None,
             predecessor: None,
+            was_absent: true,
             made_way_at: 0,
             promoted_at: 0,
             restart: None,
@@ -327,7 +330,9 @@ impl Cluster {
         }
         self.nodes[replica].master = master;
         if let Some(master) = master {
-            self.predecessor.take_if(|(id, _)| *id == self.nodes[replica].id);
+            if self.predecessor.take_if(|(id, _)| *id == self.nodes[replica].id).is_some() {
+                self.save_later(true);
+            }
             let mut replicas = std::mem::take(&mut self.nodes[master].replicas);
             self.nodes.replicated += usize::from(replicas.is_empty());
             replicas.push(replica);

@@ -38,6 +38,7 @@ impl Cluster {
     /// Runs the periodic work that is due. Extra calls do no harm.
     pub fn tick(&mut self, now: u64) {
         if now >= self.next_tick {
+            self.note_absence(now);
             let next_ping = self.run_tick(now);
             self.next_tick = self.poll_deadline(now).min(now + self.next_tick_delay(next_ping, now));
             self.tend_trunks(now);

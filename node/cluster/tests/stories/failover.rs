@@ -344,10 +344,11 @@ fn a_winner_is_not_replaced_for_having_failed_as_a_replica() {
 
 /// Kills master `old` and lets its replica take over. It returns with an epoch that it took unheard, and that is so far
 /// `ahead` of its successor's.
-fn return_with_an_unheard_epoch(old: usize, ahead: u64) -> Net {
+fn return_with_an_unheard_epoch(old: usize, ahead: u64, meanwhile: fn(&mut Net, usize)) -> Net {
     let mut net = Net::cluster(3, 3);
     net.kill(old);
     until(&mut net, "promotion", 10_000, |net| net.nodes[old + 3].myself().is_master());
+    meanwhile(&mut net, old + 3);
     let [known, elected] = [old, old + 3].map(|i| net.nodes[i].myself().config_epoch);
     let text = net.nodes[old]
         .nodes_conf()
@@ -358,19 +359,63 @@ fn return_with_an_unheard_epoch(old: usize, ahead: u64) -> Net {
     net
 }
 
-#[test]
-fn a_successor_wins_the_collision_with_its_predecessor() {
+fn restart(net: &mut Net, node: usize) {
+    net.kill(node);
+    net.restart(node);
+}
+
+fn assert_successor_stays(ahead: u64, meanwhile: fn(&mut Net, usize)) {
     for old in 0..3 {
-        let mut net = return_with_an_unheard_epoch(old, 0);
+        let mut net = return_with_an_unheard_epoch(old, ahead, meanwhile);
         net.with(old, |node, now| node.log_loaded(false, now));
         net.advance(5000);
         assert!(net.nodes[old].myself().is_replica() && net.nodes[old + 3].myself().is_master(), "{old}");
+        assert!(!net.logged(old + 3, "Reconfiguring myself"));
+        assert!(!net.nodes[old + 3].nodes_conf().contains("predecessor"));
+    }
+}
+
+#[test]
+fn a_successor_wins_the_collision_with_its_predecessor() {
+    assert_successor_stays(0, |_, _| ());
+}
+
+#[test]
+fn a_successor_outbids_the_greater_epoch_of_its_predecessor() {
+    assert_successor_stays(5, |net, _| net.advance(3000));
+}
+
+#[test]
+fn a_successor_remembers_its_predecessor_after_a_restart() {
+    assert_successor_stays(0, restart);
+}
+
+#[test]
+fn a_successor_that_was_away_does_not_outbid_a_predecessor_that_has_served_since() {
+    for restarts in [true, false] {
+        let mut net = return_with_an_unheard_epoch(0, 1, Net::kill);
+        net.advance(3 * config(3).node_timeout);
+        assert!(net.nodes[0].myself().is_master() && net.nodes[0].is_ok());
+        restart(&mut net, 0);
+        if restarts {
+            net.restart(3);
+        }
+        net.dead.remove(&3);
+        net.unlinked.insert(3);
+        net.advance(500);
+        assert!(net.logged(3, "Reconfiguring myself") && !net.logged(3, "has returned"), "{restarts}");
     }
 }
 
 #[test]
 fn a_predecessor_with_a_newer_epoch_and_older_data_gives_way_again() {
-    let mut net = return_with_an_unheard_epoch(0, 1);
+    let mut net = return_with_an_unheard_epoch(0, 1, |_, _| ());
+    // The successor hears of it from a voter first.
+    let (old, sent) = (net.nodes[0].myself(), net.last_sent[&1].clone());
+    let update = wire::Body::Update { epoch: old.config_epoch, id: old.id, slots: &old.slots.bits() };
+    let Ok(wire::Packet::Full(header, _)) = wire::decode(&sent) else { panic!("no full packet") };
+    net.deliver(1, 3, &wire::encode(&wire::Packet::Full(header, update)));
+    assert!(net.nodes[3].myself().is_replica());
     net.unlinked.insert(3);
     net.offsets.insert(0, 0);
     net.with(0, |node, now| node.snapshot_loaded(0, now));

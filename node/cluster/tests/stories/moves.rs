@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, Config, Effect, Random, Save};
+use cluster::{Cluster, Config, Effect, Random, Save, SetSlot};
 
 use crate::kit::{Net, config};
 
@@ -388,4 +388,27 @@ fn a_source_that_restarts_during_a_grant_serves_the_slot_only_when_it_has_heard_
     net.silent.clear();
     net.advance(12_000);
     assert!(is_served_by(&net, slot[0], 0));
+}
+
+/// Node 1 has keys of a slot of node 0, and is killed before or after node 0 has asked for them.
+#[test]
+fn a_cancelled_import_stays_open_after_a_restart_until_its_keys_are_back() {
+    for is_asked in [false, true] {
+        let mut net = Net::cluster(3, 0);
+        let (source, target) = (net.id(0), net.id(1));
+        let slot = net.nodes[0].myself().slots.iter().next().unwrap();
+        net.ok(1, &format!("setslot {slot} importing {source}"));
+        net.ok(0, &format!("setslot {slot} migrating {target}"));
+        net.with(1, |node, now| node.set_slot(slot, SetSlot::Stable, 1, false, now).unwrap());
+        if is_asked {
+            net.with(1, |node, now| node.report_keys(source, slot, true, now));
+            net.with(0, |node, now| node.report_keys(target, slot, true, now));
+        }
+        net.kill(1);
+        net.restart(1);
+        assert!(net.nodes[1].importing_from(slot).is_some(), "{is_asked}");
+        net.advance(3000);
+        net.with(1, |node, now| node.report_keys(source, slot, false, now));
+        assert!(!net.nodes[1].has_open_slots(), "{is_asked}");
+    }
 }

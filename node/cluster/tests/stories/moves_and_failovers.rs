@@ -300,7 +300,8 @@ fn stored_offers_and_grants_are_read() {
     let text = format!(
         "{me} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99\n\
          {source} 127.0.0.1:7001@17001 master - 0 0 1 connected 100-16383\n\
-         vars currentEpoch 2 lastVoteEpoch 0 slotsOnceGranted 90-109 offeredSlots {source}:100-101,200-200\n"
+         vars currentEpoch 2 lastVoteEpoch 0 slotsOnceGranted 90-109 offeredSlots {source}:100-101,200-200 \
+         predecessor {source}:2 slotsKeptOpen 300-300\n"
     );
     let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
     assert_eq!(
@@ -308,6 +309,8 @@ fn stored_offers_and_grants_are_read() {
         [100, 101, 200]
     );
     assert!(node.nodes_conf().contains(" slotsOnceGranted 90-99 "), "it owns only these");
+    assert!(node.nodes_conf().contains(&format!(" predecessor {source}:2 ")));
+    assert!(node.importing_from(Slot::new(300).unwrap()).is_some());
 }
 
 /// Node 2 is cut off from the bus while a slot goes from node 0 to node 1, and then key by key to node 2.
