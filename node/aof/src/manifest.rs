@@ -105,13 +105,28 @@ impl Manifest {
                 reason,
             })?;
         }
-        // A rewrite with the AOF off leaves no incremental file but those of the history, which may still exist.
-        let retired = manifest.history.iter().filter(|entry| entry.name.ends_with(".incr.aof"));
-        manifest.incremental_seq = retired.map(|entry| entry.seq).fold(manifest.incremental_seq, u64::max);
+        // No new file may get the name of a listed one, even if that is history or its `seq` is wrong.
+        manifest.base_seq = manifest.base_seq.max(manifest.greatest_in_names("base"));
+        manifest.incremental_seq = manifest.incremental_seq.max(manifest.greatest_in_names("incr"));
         // Earlier versions have used such a name again.
         let live = Vec::from_iter(manifest.files().map(|entry| entry.name.clone()));
         manifest.history.retain(|entry| !live.contains(&entry.name));
         Ok(manifest)
+    }
+
+    /// The greatest number in a name such as `prefix.7.infix.aof`.
+    fn greatest_in_names(&self, infix: &str) -> u64 {
+        let number = |entry: &Entry| {
+            let mut parts = entry.name.rsplit('.');
+            parts.nth(1).filter(|part| *part == infix).and(parts.next()).and_then(parse_seq)
+        };
+        self.files().chain(&self.history).filter_map(number).max().unwrap_or(0)
+    }
+
+    /// An incremental file that is history without its base file. A rewrite retires both at once, and `h` differs from `i` in
+    /// one bit.
+    pub fn retired_alone(&self) -> Option<&Entry> {
+        self.history.first().filter(|entry| self.history.len() == 1 && entry.name.ends_with(".incr.aof"))
     }
 
     fn add(&mut self, entry: Entry) -> Result<(), &'static str> {
@@ -226,6 +241,10 @@ impl Manifest {
     }
 }
 
+fn parse_seq(text: &str) -> Option<u64> {
+    text.parse().ok().filter(|seq| (1..i64::MAX as u64).contains(seq))
+}
+
 /// Parses a line. Unknown keys are skipped, because newer versions may write them.
 fn parse_line(line: &[u8]) -> Result<Entry, &'static str> {
     let words = split_line(line).ok_or(INVALID)?;
@@ -239,7 +258,7 @@ fn parse_line(line: &[u8]) -> Result<Entry, &'static str> {
             b"file" if value.contains('/') => return Err("File can't be a path, just a filename"),
             b"file" if matches!(value, "." | "..") => return Err("File can't be a path, just a filename"),
             b"file" => name = Some(value.to_owned()),
-            b"seq" => seq = value.parse().ok().filter(|seq| (1..i64::MAX as u64).contains(seq)),
+            b"seq" => seq = parse_seq(value),
             b"type" => kind = value.chars().next(),
             _ => {}
         }
@@ -293,6 +312,14 @@ mod tests {
         assert_eq!(Manifest::parse(old.as_bytes()).unwrap().begin_incremental("a"), "a.2.incr.aof");
         let both = Manifest::parse(format!("{old}file a.1.incr.aof seq 1 type i\n").as_bytes()).unwrap();
         assert_eq!((both.history().len(), both.incremental().len()), (0, 1));
+    }
+
+    #[test]
+    fn a_wrong_number_does_not_lead_to_the_name_of_a_file_in_use() {
+        let text = b"file a.3.base.rdb seq 2 type b\nfile a.5.incr.aof seq 4 type i\n";
+        let mut manifest = Manifest::parse(text).unwrap();
+        assert_eq!(manifest.begin_incremental("a"), "a.6.incr.aof");
+        assert_eq!(manifest.begin_base("a", Format::Rdb), "a.4.base.rdb");
     }
 
     #[test]

@@ -161,6 +161,12 @@ impl Log {
             self.base_core = read_field(&path, BASE_CORE).and_then(|core| core.parse().ok());
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);
         }
+        // The first base file of a single core may have replaced an AOF that had none.
+        if let Some(file) = manifest.retired_alone().filter(|file| folder.join(&file.name).exists())
+            && (self.is_rewritten || !is_alone)
+        {
+            return Err(refusal::retired_alone(&self.manifest, &file.name));
+        }
         manifest.incremental().iter().map(|file| folder.join(&file.name)).try_for_each(|path| {
             self.add_file(&path, limit, !is_alone || may_rewind(config))
                 .map_err(|e| refusal::unreadable(&path, &e, is_alone))

@@ -104,8 +104,21 @@ pub(crate) fn bad_manifest(path: &Path, error: &ManifestError) -> Refusal {
     Refusal { message: error.to_string(), details, summary: format!("{}: {error}.", path.display()) }
 }
 
+pub(crate) fn retired_alone(manifest: &Path, name: &str) -> Refusal {
+    Refusal::from(format!(
+        "{} lists {name} as history, but no rewrite has replaced that file. To load it, change its type from h to i. \
+         To start without it, remove its line.",
+        manifest.display()
+    ))
+}
+
 /// A single core uses the words of Redis.
 pub(crate) fn unreadable(path: &Path, error: &io::Error, is_alone: bool) -> Refusal {
+    if let Some(target) = path.read_link().ok().filter(|_| error.kind() == io::ErrorKind::NotFound) {
+        let what = format!("{} is a link to {}, which is missing.", path.display(), target.display());
+        let advice = "After CONFIG SET dir, start in the new directory, and keep the old one until the AOF is rewritten.";
+        return Refusal::new(format!("{what} {advice}"), what);
+    }
     let (is_missing, reason) = (error.kind() == io::ErrorKind::NotFound, reason(error));
     let what = match is_alone && is_missing {
         true => format!("Unable to obtain the AOF file {} length. stat: {reason}.", name_of(path)),

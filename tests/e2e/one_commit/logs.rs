@@ -191,6 +191,20 @@ fn an_aof_that_does_not_belong_to_the_others_is_named_and_the_advice_works() {
 }
 
 #[test]
+fn an_incremental_file_that_is_listed_as_history_or_has_moved_is_named() {
+    let mut pair = Pair::with_aof("always");
+    pair.ask("MSET a 1 b 1");
+    assert!(pair.process.end());
+    let manifest = pair.path(1, "appendonlydir/appendonly.aof.manifest");
+    let (text, log) = (fs::read_to_string(&manifest).unwrap(), pair.log_path(1));
+    fs::write(&manifest, text.replace("type i", "type h")).unwrap();
+    assert_names(&pair.refusal(&[]), &["appendonly.aof.1.incr.aof", "from h to i"]);
+    fs::write(&manifest, text).unwrap();
+    fs::remove_file(&log).and_then(|()| std::os::unix::fs::symlink("elsewhere", &log)).unwrap();
+    assert_names(&pair.refusal(&[]), &["is a link to elsewhere", "start in the new directory"]);
+}
+
+#[test]
 fn no_aof_is_taken_back_to_before_the_base_file_of_another() {
     let mut pair = Pair::with_aof("everysec");
     pair.ask("MSET a 1 b 1");

@@ -89,6 +89,7 @@ impl Pair {
 fn data_files(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let of_entry = |path: PathBuf| match path.extension().and_then(|extension| extension.to_str()) {
         _ if path.is_dir() => data_files(&path),
+        _ if path.is_symlink() && !path.exists() => BTreeMap::new(),
         Some("rdb" | "aof" | "manifest") => BTreeMap::from([(path.clone(), fs::read(&path).unwrap())]),
         _ => BTreeMap::new(),
     };
