@@ -100,6 +100,44 @@ fn the_log_follows_a_change_of_dir() {
     assert_eq!([ask(&server, "GET a"), ask(&server, "GET b")], ["1", "2"]);
 }
 
+/// A server whose rewrites do not end, and a function that names a directory. It runs in `first`.
+fn with_slow_rewrites() -> (Server, impl Fn(&str) -> String) {
+    let mut server = Server::start(2, &["--appendonly", "yes", "--enable-protected-configs", "yes"]);
+    let root = server.process.folder.clone();
+    let dir = move |name: &str| {
+        fs::create_dir_all(root.join(name)).unwrap();
+        root.join(name).display().to_string()
+    };
+    server.crash_and_restart(&["--dir", &dir("first")]);
+    server.client().lines((0..1000).map(|i| format!("SET {i} 1")));
+    expect(&mut server.client(), "CONFIG SET rdb-key-save-delay 50000", "+OK");
+    (server, dir)
+}
+
+#[test]
+fn the_first_directory_has_all_writes_during_further_changes_of_dir() {
+    for names in [["second", "third", "fourth"], ["second", "first", "second"]] {
+        let (mut server, dir) = with_slow_rewrites();
+        for name in names {
+            expect(&mut server.client(), &format!("CONFIG SET dir {}", dir(name)), "+OK");
+            expect(&mut server.client(), "INCR a;INCR b", ":");
+        }
+        server.crash_and_restart(&["--dir", &dir("first")]);
+        expect(&mut server.client(), "MGET a b", "*[3, 3]");
+    }
+}
+
+#[test]
+fn dir_cannot_go_back_to_an_aof_that_was_never_finished() {
+    let (server, dir) = with_slow_rewrites();
+    let mut client = server.client();
+    for change in ["appendonly no", "appendonly yes", &format!("dir {}", dir("second"))] {
+        expect(&mut client, &format!("CONFIG SET {change}"), "+OK");
+    }
+    let reply = client.line(&format!("CONFIG SET dir {}", dir("first"))).text();
+    assert!(reply.contains("unfinished import or AOF"), "{reply}");
+}
+
 #[test]
 fn after_a_crash_during_a_change_of_dir_either_directory_has_all_writes() {
     for (cores, kept) in [(1, 0), (1, 1), (2, 0), (2, 1)] {

@@ -178,10 +178,13 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
                 if old.persistence.appendonly && config.persistence.appendonly {
                     Aof::check_destination(Path::new(&dir)).map_err(failed)?;
                 }
+                config.general.dir = dir.clone();
+                if dir != old.general.dir {
+                    check_finished(&config, process).map_err(failed)?;
+                }
                 let names = process.cores().iter().filter_map(|place| place.folder_name());
                 folders::make(Path::new(&dir), names).map_err(failed)?;
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
-                config.general.dir = dir;
             }
             "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),
             _ => {}
@@ -189,6 +192,19 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
     }
     update_listeners(process, &changed, old, &config)?;
     Ok(config)
+}
+
+/// Refuses a `dir` with the note of an interrupted operation. The next start would act on it, and undo all writes since.
+fn check_finished(config: &Config, process: &Process) -> Result<(), String> {
+    let home = process::folders::folder(config, &process.cores()[0]);
+    match recovery::DataFiles::of(config, &home).unfinished() {
+        Ok(None) => Ok(()),
+        Ok(Some(_)) => Err(format!(
+            "{} has the files of an unfinished import or AOF. Use an empty directory",
+            home.display()
+        )),
+        Err(e) => Err(format!("Can't read {}: {}", home.join("unfinished").display(), config::reason(&e))),
+    }
 }
 
 /// Reopens the listeners if a directive about them has changed.

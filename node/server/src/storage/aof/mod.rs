@@ -76,8 +76,8 @@ pub struct Aof {
     /// The folder of its files.
     folder: Folder,
     manifest: Manifest,
-    /// The folder from which the AOF is moving, with its manifest.
-    former: Option<(Folder, Manifest)>,
+    /// The folders from which the AOF is moving, with their manifests.
+    former: Vec<(Folder, Manifest)>,
     /// The files that were loaded lack later writes, and still have the mark that says so.
     is_outdated: bool,
     /// The ID of the node that had begun the loaded files, if they say so.
@@ -130,7 +130,7 @@ impl Aof {
             durable: 0,
             hurried: 0,
             manifest: Manifest::default(),
-            former: None,
+            former: Vec::new(),
             is_outdated: false,
             author: None,
             writer: None,
@@ -422,7 +422,7 @@ impl Aof {
             let _ = fs::remove_file(self.folder.temporary_incremental());
         }
         self.folder.mark_outdated();
-        self.former.take().inspect(|(folder, _)| folder.mark_outdated());
+        self.former.drain(..).for_each(|(folder, _)| folder.mark_outdated());
         self.state = State::Off;
         self.synced_offset = 0;
         self.rewrites.unschedule();

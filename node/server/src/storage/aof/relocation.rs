@@ -53,22 +53,23 @@ impl Aof {
         if !self.has_outdated_files() {
             folder.clear_outdated();
         }
-        self.former = Some((
+        self.former.retain(|(former, _)| !former.is_in(home));
+        self.former.push((
             std::mem::replace(&mut self.folder, folder),
             std::mem::replace(&mut self.manifest, manifest),
         ));
         Ok(())
     }
 
-    /// Adds the new incremental file at `path` to the former folder. A failure must not keep the AOF on a bad disk.
-    pub(super) fn link_from_former_folder(&mut self, path: &Path) {
-        let Some((folder, manifest)) = &mut self.former else { return };
-        let linked = folder.link(manifest.begin_incremental(folder.prefix()), path);
-        if let Err(e) = linked.and_then(|()| folder.save_manifest(manifest)) {
+    /// Adds the new incremental file at `path` to the former folders. A failure must not keep the AOF on a bad disk.
+    pub(super) fn link_from_former_folders(&mut self, path: &Path) {
+        self.former.retain_mut(|(folder, manifest)| {
+            let linked = folder.link(manifest.begin_incremental(folder.prefix()), path);
+            let Err(e) = linked.and_then(|()| folder.save_manifest(manifest)) else { return true };
             warning!("The AOF in {} gets no more writes: {}", folder.path("").display(), reason(&e));
             folder.mark_outdated();
-            self.former = None;
-        }
+            false
+        });
     }
 
     /// Whether the AOF needs a rewrite before all its files are in `home`.

@@ -241,7 +241,7 @@ impl Aof {
         if manifest != self.manifest {
             self.folder.save_manifest(&manifest)?;
             notice!("Creating AOF incr file {} on background rewrite", path.display());
-            self.link_from_former_folder(&path);
+            self.link_from_former_folders(&path);
         }
         self.manifest = manifest;
         self.selected = None;
@@ -281,7 +281,7 @@ impl Aof {
         // The renames stay after an error: if only the last fsync has failed, the manifest names the files already.
         self.folder.save_manifest(&manifest)?;
         self.manifest = manifest;
-        self.former = None;
+        self.former.clear();
         self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if let Some(links) = &self.links {
             links.replacement().complete(env.index().into(), &all_files(env))?;
