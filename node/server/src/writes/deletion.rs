@@ -48,6 +48,8 @@ pub fn evict_key(core: &mut Core, slot: Slot, key: &[u8]) {
     }
     let name = delete_command(env.config().keyspace.lazyfree_lazy_eviction);
     telemetry.count_evicted_key();
+    // As in Redis, evictions do not count toward save points. But the next save must not keep a file that has the key.
+    data.add_dirty(u64::from(data.dirty() == 0 || core.saves.is_running()));
     if data.is_imported() {
         core.propagation.journal_mut().set_diverged(true);
     }
