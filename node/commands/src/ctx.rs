@@ -62,6 +62,11 @@ pub enum Origin {
 }
 
 impl Settings {
+    /// The length that a command may give a string. One that is repeated has passed the limit of its own time and place.
+    pub(crate) fn string_limit(&self) -> usize {
+        self.string_max.max(if self.expired_keys == ExpiredKeys::Keep { u32::MAX as usize } else { 0 })
+    }
+
     /// The database with this number, if commands from `origin` have it.
     pub fn database(&self, origin: Origin, number: i64) -> Result<DbIndex, Error> {
         let count = match origin {

@@ -206,7 +206,12 @@ fn run(ctx: &mut Ctx<'_>, args: &Args<'_>, may_store: bool) -> CommandResult {
         }
     }
     match options.store {
-        Some(key) => store(ctx, key, &values),
+        Some(key) => {
+            let uses_keys = options.by.iter().chain(&options.get).any(|it| matches!(it, Pattern::Key { .. }));
+            if store(ctx, key, &values) && uses_keys {
+                propagate_list(ctx, key, &values);
+            }
+        }
         None => {
             ctx.reply.array(values.len());
             for value in values {
@@ -220,12 +225,14 @@ fn run(ctx: &mut Ctx<'_>, args: &Args<'_>, may_store: bool) -> CommandResult {
     Ok(())
 }
 
-/// Stores the values as a list, or deletes the key if there are none.
-fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
+/// Stores the values as a list, or deletes the key if there are none. Returns whether anything has changed.
+fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) -> bool {
+    ctx.reply.integer(values.len() as i64);
     if values.is_empty() {
-        if ctx.db.remove(key) {
-            ctx.wrote(key, Class::Generic, "del");
+        if !ctx.db.remove(key) {
+            return false;
         }
+        ctx.wrote(key, Class::Generic, "del");
     } else {
         let mut list = List::new();
         for value in values {
@@ -234,7 +241,18 @@ fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
         ctx.db.set(key, Value::List(list), Expire::Clear);
         ctx.wrote(key, Class::List, "sortstore");
     }
-    ctx.reply.integer(values.len() as i64);
+    true
+}
+
+/// Propagates the result of patterns. A repetition could have another: the keys and fields that they read expire, and the
+/// members of a set that have equal weights stay in its internal order.
+fn propagate_list(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
+    const PER_COMMAND: usize = 64;
+    ctx.propagate_as(&[b"DEL", key]);
+    for chunk in values.chunks(PER_COMMAND) {
+        let values = chunk.iter().map(|value| value.as_deref().unwrap_or_default());
+        ctx.propagate_as(&Vec::from_iter([b"RPUSH", key].into_iter().chain(values)));
+    }
 }
 
 /// The elements to return, in order.

@@ -129,10 +129,11 @@ fn a_replica_that_cannot_keep_the_promise_leaves_the_set() {
     let (masters, replica) = protected_shard();
     assert_eq!(ask(&replica, "CONFIG SET synchronous-replication no"), "OK");
     wait_for_state(&masters[0], "no-replica");
-    assert_eq!(ask(&replica, "CONFIG SET synchronous-replication yes proto-max-bulk-len 1mb"), "OK");
+    assert_eq!(ask(&replica, "CONFIG SET synchronous-replication yes"), "OK");
     wait_for_state(&masters[0], "ok");
+    assert_eq!(ask(&replica, "DEBUG POPULATE 1 {b}"), "OK");
     let mut client = Client::connect(masters[0].port);
-    client.send(&encode(&["SETRANGE", "b", "2000000", "x"]));
+    client.send(&encode(&["LPUSH", "{b}:0", "x"]));
     wait_until("the write fails there", || replica.log().contains("Replication is stopped"));
     assert_eq!(ask(&masters[0], "CONFIG SET synchronous-replication-timeout 100"), "OK");
     wait_for_state(&masters[0], "no-replica");

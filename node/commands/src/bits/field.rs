@@ -55,7 +55,7 @@ type Operations = Vec<(Field, Action)>;
 /// `BITFIELD key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset
 /// increment ...]`: one reply for each GET, SET (the old value) and INCRBY (the new one).
 pub(crate) fn bitfield(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let operations = parse(args, ctx.settings.string_max)?;
+    let operations = parse(args, ctx.settings.string_limit())?;
     if written_bits(&operations).next().is_some() {
         write(ctx, args[1], &operations)
     } else {
@@ -65,7 +65,7 @@ pub(crate) fn bitfield(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// `BITFIELD_RO key [GET type offset ...]`.
 pub(crate) fn bitfield_ro(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let operations = parse(args, ctx.settings.string_max)?;
+    let operations = parse(args, ctx.settings.string_limit())?;
     if operations.iter().any(|(_, action)| !matches!(action, Action::Get)) {
         return Err(READ_ONLY);
     }

@@ -24,7 +24,7 @@ const BAD_BIT: Error = Error::new("ERR bit is not an integer or out of range");
 
 /// `GETBIT key offset`.
 pub(crate) fn getbit(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let offset = bit_offset(args[2], None, ctx.settings.string_max)?;
+    let offset = bit_offset(args[2], None, ctx.settings.string_limit())?;
     let string = ctx.db.read_string(args[1])?;
     let mut digits = IntText::default();
     let bytes = string.as_ref().map_or(&[][..], |string| string.as_bytes(&mut digits));
@@ -35,7 +35,7 @@ pub(crate) fn getbit(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 
 /// `SETBIT key offset value`: replies with the old bit.
 pub(crate) fn setbit(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
-    let offset = bit_offset(args[2], None, ctx.settings.string_max)?;
+    let offset = bit_offset(args[2], None, ctx.settings.string_limit())?;
     let on = match args[3] {
         b"0" => false,
         b"1" => true,

@@ -96,7 +96,7 @@ fn set(ctx: &mut Ctx<'_>, args: &Args<'_>, timing: Timing, command: &str) -> Com
     let conditions = Conditions::parse(&Args::new(&args[..fields_at]))?;
     let fields = counted_fields(args, fields_at, 1)?;
     let (key, now) = (args[1], ctx.field_time_ms());
-    let at = unix_ms(args, 2, timing, now, command)?;
+    let at = unix_ms(args, 2, timing, ctx.now_ms(), command)?;
     let mut hash = ctx.db.write::<Hash>(key)?;
     let mut changed = Vec::new();
     ctx.reply.array(fields.len());

@@ -100,8 +100,8 @@ pub(crate) fn hgetex(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let options = Options::parse(args, fields_at, CommandKind::Get)?;
     let fields = counted_fields(args, fields_at, 1)?;
     let (key, now) = (args[1], ctx.field_time_ms());
-    let mut hash = ctx.db.write::<Hash>(key)?;
-    let at = options.expiry_ms(args, now, "hgetex")?;
+    let at = options.expiry_ms(args, ctx.now_ms(), "hgetex");
+    let (mut hash, at) = (ctx.db.write::<Hash>(key)?, at?);
     let over = at.is_some_and(|at| at <= now);
     let mut changed = Vec::new();
     ctx.reply.array(fields.len());
@@ -154,13 +154,14 @@ pub(crate) fn hsetex(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let words = counted_fields(args, fields_at, 2)?;
     let pairs = words.as_chunks::<2>().0;
     let (key, now) = (args[1], ctx.field_time_ms());
+    let at = options.expiry_ms(args, ctx.now_ms(), "hsetex");
     let hash = ctx.db.write::<Hash>(key)?;
     // Same order as Valkey: if the condition on the key fails, an invalid expiry is not reported.
     if !options.allow_key(hash.is_some()) {
         ctx.reply.integer(0);
         return Ok(());
     }
-    let at = options.expiry_ms(args, now, "hsetex")?;
+    let at = at?;
     if !options.allow_fields(hash.as_deref(), pairs, now) {
         ctx.reply.integer(0);
         return Ok(());
@@ -255,4 +256,8 @@ fn propagate_set(
     words.extend([b"FIELDS", count.as_bytes()]);
     words.extend(pairs.as_flattened());
     ctx.propagate_as(&words);
+    // If those were all its fields, the replica has deleted the key.
+    if stale && let Some(at) = ctx.db.peek(key).and_then(|entry| entry.expire_at()) {
+        ctx.propagate_as(&[b"PEXPIREAT", key, IntegerText::new(at as i64).as_bytes()]);
+    }
 }

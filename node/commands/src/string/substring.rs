@@ -116,6 +116,6 @@ pub(crate) fn set_raw(ctx: &mut Ctx<'_>, key: &[u8], bytes: Vec<u8>) {
 
 /// `len + added`, or an error if that exceeds the maximum length of a string.
 fn checked_len(ctx: &Ctx<'_>, len: usize, added: usize) -> Result<usize, Error> {
-    let total = len.checked_add(added).filter(|total| *total <= ctx.settings.string_max);
+    let total = len.checked_add(added).filter(|total| *total <= ctx.settings.string_limit());
     total.ok_or(STRING_TOO_LONG)
 }

@@ -211,3 +211,17 @@ fn a_core_that_cannot_follow_appendonly_yes_keeps_trying() {
         "{info}"
     );
 }
+
+#[test]
+fn relative_times_of_fields_in_an_aof_count_from_its_load() {
+    let folder = TestFolder::new();
+    folder.write_aof(&[
+        "HSET h a 1 b 1",
+        "HEXPIRE h 900 FIELDS 1 a",
+        "HGETEX h EX 900 FIELDS 1 b",
+        "HSETEX h EX 900 FIELDS 1 c 1",
+    ]);
+    let (mut core, client) = folder.core(|_| ());
+    reload_aof(&mut core).unwrap();
+    assert_eq!(core.request(client, "HPERSIST h FIELDS 3 a b c"), "*3 :1 :1 :1");
+}
