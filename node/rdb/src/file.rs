@@ -24,6 +24,13 @@ pub const WHOLE_SLOTS: &str = "whole-slots";
 /// The auxiliary field of a saved file that says which save it belongs to.
 pub const SAVED_SLOTS: &str = "saved-slots";
 
+/// The auxiliary field with the ID of the replication stream that a snapshot belongs to.
+pub const REPL_ID: &str = "repl-id";
+
+/// The auxiliary field of a snapshot whose keys are not exactly those at its replication offset, so that no partial
+/// resynchronization may build on it. It can follow the records.
+pub const INEXACT: &str = "repl-inexact";
+
 /// The usage information written for each key. Eviction continues with it after a load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Usage {
@@ -56,16 +63,18 @@ pub fn magic(version: u16) -> String {
     if version >= VERSION_VALKEY_MIN { format!("VALKEY{version:03}") } else { format!("REDIS{version:04}") }
 }
 
+fn write_aux(name: &str, text: &[u8], out: &mut Writer) {
+    out.byte(op::AUX);
+    out.string(name.as_bytes());
+    out.string(text);
+}
+
 impl Format for File {
     type Progress = Record;
 
     fn begin(&mut self, keys: u64, expires: u64, out: &mut Writer) {
         out.raw(magic(self.version).as_bytes());
-        for (name, text) in &self.aux {
-            out.byte(op::AUX);
-            out.string(name.as_bytes());
-            out.string(text);
-        }
+        self.aux.iter().for_each(|(name, text)| write_aux(name, text, out));
         for code in &self.functions {
             out.byte(op::FUNCTION2);
             out.blob(code);
@@ -89,6 +98,12 @@ impl Format for File {
             self.write_key(entry, out);
         }
         progress.value.step(entry, limit, out)
+    }
+
+    fn note_omission(&self, out: &mut Writer) {
+        if self.aux.iter().any(|(name, _)| *name == REPL_ID) {
+            write_aux(INEXACT, b"1", out);
+        }
     }
 
     fn end(&mut self, out: &mut Writer) {

@@ -52,6 +52,9 @@ pub trait Format {
         out: &mut Writer,
     ) -> bool;
 
+    /// Called after the last record if keys are missing, because they were removed before their turn.
+    fn note_omission(&self, _out: &mut Writer) {}
+
     /// Writes the data after the last record.
     fn end(&mut self, out: &mut Writer);
 
@@ -244,6 +247,9 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
                     self.begin_record(db, entry, limit);
                 }
             } else {
+                if self.keys_written < self.keys_total {
+                    self.format.note_omission(&mut self.out);
+                }
                 self.format.end(&mut self.out);
                 self.stage = Stage::Ended;
             }

@@ -4,7 +4,9 @@
 mod failover;
 mod full_sync;
 mod large;
+mod omitted_keys;
 mod process;
+mod replay;
 mod replica_behaviour;
 mod resume;
 mod sync;

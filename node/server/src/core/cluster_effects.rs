@@ -105,6 +105,7 @@ impl Core {
             }
             Effect::FlushData => {
                 writes::flush_all(self);
+                self.replication.restart_history(&mut self.clients);
                 self.replication.break_process_history();
             }
             Effect::PauseClients { until } if self.pause.is_for_failover() => self.pause_for_failover(until),

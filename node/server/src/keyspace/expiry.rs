@@ -55,7 +55,7 @@ impl Data {
 
     /// Deletes expired fields of the hash at `key`, records the effects, and returns the fields if there were any.
     pub fn expire_fields(&mut self, slot: Slot, key: &[u8], now_ms: u64) -> Option<Vec<Vec<u8>>> {
-        self.snapshots.before_read(&self.keys, Some(slot), now_ms);
+        self.before_key_change(slot, key);
         let mut entry = self.keys.get_mut(slot, key);
         let hash = entry.as_mut().and_then(|entry| entry.get_mut::<Hash>())?;
         let mut fields = Vec::new();

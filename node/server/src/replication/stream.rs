@@ -195,7 +195,7 @@ impl Stream {
     pub(super) fn aux_fields(&self) -> Vec<(&'static str, Vec<u8>)> {
         vec![
             ("repl-stream-db", self.db.to_string().into_bytes()),
-            ("repl-id", self.history.id.to_string().into_bytes()),
+            (rdb::file::REPL_ID, self.history.id.to_string().into_bytes()),
             ("repl-offset", self.offset().to_string().into_bytes()),
         ]
     }

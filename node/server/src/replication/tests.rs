@@ -136,6 +136,15 @@ fn replication_stops_before_an_unknown_command() {
 }
 
 #[test]
+fn a_replica_that_has_stopped_does_not_save_the_id_of_its_master() {
+    let (mut core, master) = linked_replica();
+    let before = core.replication.aux_fields(&core.cluster);
+    receive(&mut core, master, &["MULTI", "INCR a", "SET a 1 NOSUCHOPTION", "EXEC"]);
+    assert!(core.replication.is_stopped() && core.replication.offset() == 0);
+    assert_ne!(core.replication.aux_fields(&core.cluster), before);
+}
+
+#[test]
 fn a_promoted_replica_lets_replicas_of_its_old_master_resume() {
     let (mut core, master) = linked_replica();
     receive(&mut core, master, &["SET a 1"]);

@@ -196,6 +196,8 @@ impl Replication {
     /// other data here than on the master, and a new attempt would meet the same command.
     pub(super) fn stop(&mut self, clients: &mut Clients, command: &[u8]) {
         self.close_link(clients);
+        // The keys may have a part of a transaction that the offset does not count, and a snapshot would keep the ID.
+        self.restart_history(clients);
         let Some(upstream) = &mut self.upstream else { return };
         let command = command[..command.len().min(64)].escape_ascii();
         let why = format!("the primary sent '{command}', which cannot be applied here");

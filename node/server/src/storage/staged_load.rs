@@ -45,6 +45,7 @@ pub struct StagedLoad {
     complete: bool,
     /// The replication ID and offset that the snapshot belongs to.
     stream: (Option<Id>, Option<u64>),
+    is_inexact: bool,
     /// The database that is selected there.
     stream_db: DbIndex,
     /// Migrating and importing slots, as the cluster state machine writes them.
@@ -101,6 +102,7 @@ impl StagedLoad {
             complete: false,
             origin: Family::default(),
             stream: (None, None),
+            is_inexact: false,
             stream_db: 0,
             open_slots: String::new(),
             counts: KeyCounts::default(),
@@ -137,6 +139,11 @@ impl StagedLoad {
     /// The replication ID and offset that the snapshot belongs to, if it contains them.
     pub fn replication_position(&self) -> Option<(Id, u64)> {
         Some((self.stream.0?, self.stream.1?))
+    }
+
+    /// Whether its keys may differ from those that a replica has at that position.
+    pub fn is_inexact(&self) -> bool {
+        self.is_inexact
     }
 
     /// The database in which the replication stream goes on.
@@ -230,7 +237,8 @@ impl StagedLoad {
                 let bytes: f64 = shown.parse().unwrap_or(0.0);
                 routine!("RDB memory usage when created {:.2} Mb", bytes / f64::from(1 << 20));
             }
-            b"repl-id" => self.stream.0 = Id::parse(text),
+            name if name == rdb::file::REPL_ID.as_bytes() => self.stream.0 = Id::parse(text),
+            name if name == rdb::file::INEXACT.as_bytes() => self.is_inexact = true,
             name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),
             b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
             b"repl-offset" => self.stream.1 = shown.parse().ok(),

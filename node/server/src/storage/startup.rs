@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use recovery::Source;
 use replication::Id;
 use runtime::executor;
@@ -63,8 +64,14 @@ async fn load_rdb_file(core: &RefCell<Core>) {
     let Some(file) = read_file(core, &path, None).await else { return };
     let core = &mut *core.borrow_mut();
     let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
+    let is_inexact = file.staged().is_inexact();
     file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
     restore_loaded_position(core, db, position);
+    if is_inexact {
+        // The offset still tells whether a replica has newer data.
+        probe::mark(Mark::StartLoadsInexactSnapshot);
+        core.replication.change_id();
+    }
 }
 
 /// Tells replication which database the stream had selected when the loaded RDB file was saved, and its ID and

@@ -122,8 +122,13 @@ fn keys_of_patterns(core: &mut Core, request: Request<'_>, owner: u16) -> Vec<Ve
 fn prepare_keys(core: &mut Core, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
     let (Request { command, context, .. }, index) = (request, core.env.index());
     let own = || (0..keys.len()).filter(|place| owners[*place] == index);
-    let first =
-        in_database(core, context.db, |core| own().filter(|place| key_exists(core, keys[*place])).min());
+    let first = in_database(core, context.db, |core| {
+        // A replica needs them to repeat the command, even if they expire before its snapshot gets to them.
+        if command.has(table::WRITE) && core.data.snapshots().is_active() {
+            own().for_each(|place| core.data.before_key_change(key_slot(keys[place]), keys[place]));
+        }
+        own().filter(|place| key_exists(core, keys[*place])).min()
+    });
     if context.tracks && command.has(table::READONLY) {
         own().for_each(|place| core.tracking.remember(keys[place], context.session));
         core.update_event_recording();
@@ -166,11 +171,7 @@ fn propagate_result(core: &mut Core, request: Request<'_>, key: &[u8]) {
     }
     let (command, has_own_commands) = (request.command, effects.propagate.is_set());
     let moves = command.cross_core == CrossCore::Lend(Lend::Move) && !command.has(table::BLOCKING);
-    // A pattern can match a field that has expired here, but is not deleted.
-    if (moves || !has_own_commands)
-        && effects.expired.is_empty()
-        && !command.has_patterns(&Args::new(request.words))
-    {
+    if (moves || !has_own_commands) && effects.expired.is_empty() {
         core.propagate_to_process(Some(request.context.db), request.words);
         core.propagation.mute_journal(true);
     }

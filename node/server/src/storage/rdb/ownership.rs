@@ -55,9 +55,8 @@ pub fn resolve_claims(claims: &mut [Claim]) {
 pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
     let myself = cluster.myself();
     // A replica that lags must not count beside its master in the same process.
-    let counts = |slot: &Slot| {
-        (myself.is_master() || !is_slot_in_process(cluster, *slot)) && !arriving.contains(*slot)
-    };
+    let counts =
+        |slot: &Slot| (myself.is_master() || !is_in_process(cluster, *slot)) && !arriving.contains(*slot);
     let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
     let mut parts = SlotSet::default();
     if cluster.has_open_slots() && myself.is_master() {
@@ -74,11 +73,6 @@ pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) ->
         arriving,
         taken: SlotSet::default(),
     }
-}
-
-/// Whether this core or a sibling owns `slot`.
-pub fn is_slot_in_process(cluster: &Cluster, slot: Slot) -> bool {
-    is_in_process(cluster, slot)
 }
 
 /// Whether any database has keys in `slot`.

@@ -29,7 +29,7 @@ use crate::process::env::Env;
 use crate::process::folders;
 use crate::storage::rdb::commit::{Commits, Part, Plan, SaveOutcome};
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
-use crate::storage::rdb::ownership::{Claim, claim_of, resolve_claims};
+use crate::storage::rdb::ownership::{Claim, claim_of, has_keys_in, resolve_claims};
 use crate::storage::rdb::save_state::{IN_PROGRESS, NOTHING_TO_CANCEL, Running};
 use crate::storage::rdb::saver::{current_file, end_if_over, is_save_due, note_save, saved_functions};
 use crate::storage::snapshots::is_snapshot_wanted;
@@ -226,6 +226,12 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     core.saves.unschedule();
     let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
+    let omits_keys =
+        claim.arriving.iter().chain(claim.taken.iter()).any(|slot| has_keys_in(&core.data, slot));
+    // DEBUG RELOAD saves within a transaction, whose writes are not in the stream yet.
+    if omits_keys || core.propagation.batch().has_commands() {
+        aux.push((rdb::file::INEXACT, b"1".to_vec()));
+    }
     let slots = Some(slots_where(|slot| !claim.arriving.contains(slot) && !claim.taken.contains(slot)));
     let functions = saved_functions(&core.scripting);
     Some((
