@@ -73,3 +73,19 @@ fn a_key_that_expires_while_its_slot_is_copied_is_reported_once() {
     let expired: u64 = client.info_number("expired_keys");
     assert!(expired <= KEYS as u64, "{expired}");
 }
+
+#[test]
+fn tracking_reports_a_key_that_is_created_on_the_other_core() {
+    let server = Server::start(2, &[]);
+    let mut reader = server.client();
+    expect(&mut reader, "HELLO 3;CLIENT TRACKING ON;EXISTS b", ":0");
+    set_slot(&server, 1, "IMPORTING", 0);
+    set_slot(&server, 0, "MIGRATING", 1);
+    expect(&mut server.client(), "SET b 1;DEL b", ":1");
+    assert!(next(&mut reader).contains("invalidate"));
+    expect(&mut reader, "EXISTS b", ":0");
+    let cancel = format!("CLUSTER SETSLOT {} STABLE", base::key_slot(b"b"));
+    (0..2).for_each(|core| expect(&mut server.core(core), &cancel, "+OK"));
+    expect(&mut server.client(), "SET b 1", "+OK");
+    assert!(next(&mut reader).contains("invalidate"));
+}

@@ -16,7 +16,7 @@ use crate::migration::{await_other_holder, claim_if_emptied, note_listed_keys};
 use crate::process::session::SessionId;
 use crate::replication::{Wait, WaitKind};
 use crate::telemetry::Fields;
-use crate::{migration, replication, route};
+use crate::{migration, replication, route, tracking};
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;
@@ -200,6 +200,13 @@ fn run_on_cluster(
     words: &[&str],
     client: cluster::Client<'_>,
 ) -> Option<Result<cluster::Reply, cluster::CommandError>> {
+    let is_set_slot = core.env.process().has_ingress() && words[0].eq_ignore_ascii_case("setslot");
+    if is_set_slot
+        && let Ok((slot, SetSlot::Migrating(_) | SetSlot::Stable)) =
+            core.cluster.read_set_slot(&words[1..], false)
+    {
+        tracking::invalidate_reads_in(core, slot);
+    }
     core.cluster.command(words, &CoreKeys(core.data.keys()), client, core.env.bus_now())
 }
 

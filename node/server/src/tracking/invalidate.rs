@@ -5,7 +5,7 @@
 //!
 //! Source: the page "Client-side caching reference" and the command pages of CLIENT TRACKING and CLIENT CACHING.
 
-use base::key_slot;
+use base::{Slot, key_slot};
 use bytes::Bytes;
 use cluster::SlotSet;
 use commands::Args;
@@ -145,6 +145,12 @@ pub fn invalidate_all(core: &mut Core) {
     }
     invalidate_all_remote(core);
     drop(gone);
+}
+
+/// Notifies the clients that have read keys of `slot`. Those that are missing are now created on another core.
+pub fn invalidate_reads_in(core: &mut Core, slot: Slot) {
+    let read = core.tracking.table.keys_where(|key| key_slot(key) == slot);
+    read.iter().for_each(|key| invalidate(core, key, None, true));
 }
 
 /// Notifies clients of all keys in these slots, which are about to leave this core.

@@ -29,8 +29,8 @@ use std::collections::{BTreeSet, HashMap};
 use bytes::Bytes;
 use commands::table::CommandRef;
 pub use invalidate::{
-    break_redirect, broadcast, invalidate, invalidate_all, invalidate_slots, limit_tracking, remember_read,
-    stop_tracking,
+    break_redirect, broadcast, invalidate, invalidate_all, invalidate_reads_in, invalidate_slots,
+    limit_tracking, remember_read, stop_tracking,
 };
 pub use remote::{
     add_remote_broadcast, end_remote_broadcast, hold_invalidations, on_all_invalid, on_invalidation,
