@@ -107,3 +107,55 @@ fn no_worker_takes_from_a_later_list_while_an_earlier_one_has_an_element() {
     std::thread::scope(|scope| clients.into_iter().for_each(|client| _ = scope.spawn(|| work(client))));
     expect(&mut server.client(), "EXISTS a b c", ":0");
 }
+
+#[test]
+fn a_pop_that_is_cancelled_behind_a_migration_takes_nothing() {
+    for (cancel, reply) in
+        [("KILL ID #", None), ("UNBLOCK #", Some("null")), ("UNBLOCK # ERROR", Some("-UNBLOCKED"))]
+    {
+        let (server, target) = (Server::start(2, &[]), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let (mut source, mut worker, mut other) = (server.core(0), server.client_on(1), server.client_on(1));
+        let id = worker.line("CLIENT ID").to_string();
+        expect(&mut source, "SET {b}x 1;RPUSH b job", ":1");
+        send(
+            &mut source,
+            &format!("MIGRATE 127.0.0.1 {} {{b}}x 0 60000", target.local_addr().unwrap().port()),
+        );
+        let link = target.accept().unwrap();
+        send(&mut worker, "BLPOP b 0");
+        wait_until("the pop has arrived", || other.line("CLIENT LIST").text().contains("cmd=blpop"));
+        expect(&mut other, &format!("CLIENT {}", cancel.replace('#', &id[1..])), ":1");
+        expect(&mut other, "EXISTS {f}behind-it", ":0");
+        drop((target, link));
+        assert!(next(&mut source).starts_with("-IOERR"));
+        let mut taker = match reply {
+            Some(reply) => {
+                assert!(next(&mut worker).starts_with(reply), "{cancel}");
+                worker
+            }
+            None => other,
+        };
+        expect(&mut taker, "BLPOP b 1", "*[b, job]");
+    }
+}
+
+#[test]
+fn idle_entries_wake_a_reader_of_several_streams() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    expect(&mut client, "XGROUP CREATE a g 0 MKSTREAM;XGROUP CREATE b g 0 MKSTREAM;XADD a 1 f v", "1-0");
+    let reads = "XREADGROUP GROUP g x STREAMS a >;XREADGROUP GROUP g y BLOCK 0 CLAIM 300 STREAMS a b > >";
+    expect(&mut client, reads, "*[*[a, ");
+}
+
+#[test]
+fn a_transaction_that_revokes_a_key_does_not_serve_its_user() {
+    let server = Server::start(2, &[]);
+    let (mut admin, mut worker) = (server.client_on(0), server.client_on(1));
+    expect(&mut admin, "ACL SETUSER u on nopass +@all ~*", "+OK");
+    expect(&mut worker, "AUTH u any", "+OK");
+    send(&mut worker, "BLPOP a 0");
+    admin.wait_for_blocked(1);
+    expect(&mut admin, "MULTI;ACL SETUSER u resetkeys;RPUSH a 1;EXEC;LLEN a", ":1");
+    assert!(next(&mut worker).starts_with("-NOPERM"));
+}

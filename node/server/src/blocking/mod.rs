@@ -31,7 +31,7 @@ pub use clients::{Blocked, BlockedClients, copies};
 pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait, take_ingress_wait};
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
-pub use unblock::{WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
+pub use unblock::{UNBLOCKED, WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
 
 /// What slot migration does with a slot at this core.
 pub struct SlotTransfer {

@@ -156,7 +156,12 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
 pub fn time_out_blocked(core: &mut Core) {
     if !core.pause.is_on() && !core.scripting.is_busy() {
         let claimers: Vec<SessionId> = core.blocked.claimers().collect();
-        claimers.into_iter().for_each(|session| rerun_blocked(core, session));
+        for session in claimers {
+            match core.blocked.get(session).filter(|wait| !wait.is_copy()).map(Blocked::is_cross_core) {
+                Some(true) => core.blocked.make_due(session),
+                _ => rerun_blocked(core, session),
+            }
+        }
     }
     for session in core.blocked.timed_out(core.env.now_ms()) {
         cancel_blocked(core, session, None);

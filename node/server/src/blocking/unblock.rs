@@ -12,7 +12,8 @@ use crate::core::message::Message;
 use crate::process::session::SessionId;
 use crate::{ingress, migration, replication};
 
-const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
+/// The reply after CLIENT UNBLOCK with ERROR.
+pub const UNBLOCKED: Error = Error::new("UNBLOCKED client unblocked via CLIENT UNBLOCK");
 
 /// How a wait has ended, for the statistics.
 #[derive(Clone, Copy, PartialEq)]
@@ -29,6 +30,10 @@ pub enum WaitResult {
 /// the reply of a timeout.
 pub fn unblock(core: &mut Core, session: SessionId, with_error: bool) {
     let error = with_error.then_some(UNBLOCKED);
+    // A command of an own client can pass through that queue without any obstacle.
+    if session.core != core.env.index() || !core.postponed.is_due() {
+        core.postponed.unblock(session, with_error);
+    }
     if !end_wait_for_replicas(core, session, error.as_ref()) && core.blocked.can_unblock(session) {
         cancel_blocked(core, session, error.as_ref());
     }

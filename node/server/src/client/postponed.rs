@@ -4,7 +4,7 @@
 //! There is one queue for all reasons, so that nothing overtakes. After one forwarded command of a client, all its later
 //! ones are postponed too, even if the reason has ended meanwhile.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::mem;
 
 use crate::process::session::SessionId;
@@ -26,6 +26,8 @@ pub struct PostponedWork {
     items: Vec<Postponed>,
     /// The clients whose commands are in it.
     sessions: HashSet<SessionId>,
+    /// Those of them that were unblocked or have closed meanwhile, and whether with an error.
+    unblocked: HashMap<SessionId, bool>,
     /// The memory of their frames, also of those that are being tried again.
     frame_bytes: usize,
     is_due: bool,
@@ -61,6 +63,24 @@ impl PostponedWork {
         !self.sessions.is_empty() && self.sessions.contains(&session)
     }
 
+    /// Keeps a blocking pop of this client from running, if one is in it.
+    pub fn unblock(&mut self, session: SessionId, with_error: bool) {
+        if self.has_commands_of(session) {
+            self.unblocked.insert(session, with_error);
+        }
+    }
+
+    /// If that was done: whether with an error.
+    #[inline]
+    pub fn unblocked_with_error(&self, session: SessionId) -> Option<bool> {
+        self.unblocked.get(&session).copied()
+    }
+
+    /// Call this when all from [`PostponedWork::take`] has been tried.
+    pub fn end_retry(&mut self) {
+        self.unblocked.retain(|session, _| self.sessions.contains(session));
+    }
+
     /// The number of clients whose commands it has.
     pub fn sessions(&self) -> usize {
         self.sessions.len()
@@ -85,7 +105,8 @@ impl PostponedWork {
 
     /// Takes everything, to try it again.
     pub fn take(&mut self) -> Vec<Postponed> {
-        mem::replace(self, PostponedWork { frame_bytes: self.frame_bytes, ..PostponedWork::default() }).items
+        (self.sessions, self.is_due) = (HashSet::new(), false);
+        mem::take(&mut self.items)
     }
 }
 

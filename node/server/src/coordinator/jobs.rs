@@ -159,10 +159,11 @@ impl Core {
     /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
     /// transaction may write here.
     pub fn prepare_for_job(&mut self, is_first: bool) -> bool {
+        // The transaction itself may have changed them.
+        update_users(self);
         if is_first {
             self.telemetry.timer().stop();
             self.scheduler.wake_cron();
-            update_users(self);
             eviction::make_room(self);
         }
         // A replica gets no writes from a transaction, and goes on with those of its master while a script is suspended.

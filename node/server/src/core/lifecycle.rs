@@ -56,6 +56,10 @@ impl Core {
         for core in client.transaction().into_iter().flat_map(Transaction::watched_siblings) {
             ingress::forget_remote(self, &client, *core);
         }
+        if client.awaits_sibling() {
+            // A postponed pop would run before the frames below.
+            self.mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: false });
+        }
         if client.has_reply_queue() {
             // Commands of this client may be pending on any sibling.
             self.mesh.siblings().for_each(|core| ingress::forget_remote(self, &client, core));

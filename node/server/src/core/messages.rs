@@ -126,6 +126,7 @@ impl Core {
                 Postponed::Barrier { origin, id, to } => self.pass_barrier(origin, id, to),
             }
         }
+        self.postponed.end_retry();
     }
 
     /// Passes on the barrier of a slot move, but not ahead of commands that are held back here.

@@ -11,7 +11,7 @@ use resp::{Proto, Reply};
 use runtime::clock::TscInstant;
 
 use crate::admin::report::{CoreReport, ReportRequest};
-use crate::blocking::{confirm_wait, serve_local_waiters};
+use crate::blocking::{UNBLOCKED, confirm_wait, serve_local_waiters};
 use crate::client::exec_context::ExecContext;
 use crate::command::{Demand, Obstacle};
 use crate::connections::log_clients::set_log_client;
@@ -138,7 +138,16 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         tracking::hold_invalidations(core, header.session);
     }
     let noted = core.telemetry.log_mark();
+    let unblocked = core.postponed.unblocked_with_error(header.session).filter(|_| {
+        let takes = header.command().has(table::WRITE) && header.command().may_block(request.args);
+        takes && matches!(header.kind, Kind::Run | Kind::Asking)
+    });
     let outcome = match admitted {
+        Ok(_) if unblocked == Some(true) => Err(UNBLOCKED),
+        Ok(_) if unblocked.is_some() => {
+            reply.null_array();
+            Ok(())
+        }
         Ok(None) => run_forwarded(core, request, reply),
         Ok(Some(hop)) => {
             probe::mark(Mark::ForwardedCommandFollowsSlot);
