@@ -230,14 +230,15 @@ fn a_restarted_master_goes_on_without_a_replica_that_has_ended_is_forgotten_or_s
 #[test]
 fn a_master_that_has_made_way_replaces_a_successor_that_fails_before_it_has_connected() {
     for has_data in [true, false] {
-        let mut net = shards(|_| {});
+        let mut net = Net::cluster(3, 3);
+        net.with(0, |node, now| node.set_config(Config { replica_validity_factor: 10, ..config(0) }, now));
         net.unlinked.insert(0);
         net.ok(3, "failover");
         until(&mut net, "demotion", TIMEOUT, |net| net.nodes[0].myself().is_replica());
         net.offsets.insert(0, has_data.into());
         net.advance(200);
         net.kill(3);
-        net.advance(TIMEOUT + 3000);
+        net.advance(2 * config(0).node_timeout);
         assert_eq!(net.nodes[0].myself().is_master(), has_data);
     }
 }
