@@ -89,3 +89,28 @@ fn tracking_reports_a_key_that_is_created_on_the_other_core() {
     expect(&mut server.client(), "SET b 1", "+OK");
     assert!(next(&mut reader).contains("invalidate"));
 }
+
+#[test]
+fn a_replica_follows_keys_that_do_not_take_the_way_of_their_slot() {
+    for way in ["in", "out", "unannounced"] {
+        let [server, replica, other] = [2, 1, 1].map(|cores| Server::start(cores, &[]));
+        let mut copy = replica.client();
+        expect(&mut copy, &format!("REPLICAOF 127.0.0.1 {}", server.ingress), "+OK");
+        wait_until("the link is up", || copy.info("master_link_status") == "up");
+        let (mut source, port) = match way {
+            "in" => (other.core(0), server.ingress),
+            "out" => (server.core(0), other.ingress),
+            _ => (server.core(0), server.process.port + 1),
+        };
+        expect(&mut source, "SET b 1", "+OK");
+        set_slot(&server, 1, "IMPORTING", 0);
+        if way != "unannounced" {
+            set_slot(&server, 0, "MIGRATING", 1);
+        }
+        expect(&mut source, &format!("MIGRATE 127.0.0.1 {port} b 0 10000"), "+OK");
+        [1, 0].into_iter().for_each(|core| set_slot(&server, core, "NODE", 1));
+        expect(&mut server.client(), "SET last 1", "+OK");
+        wait_until("it has caught up", || copy.line("EXISTS last") == Value::Integer(1));
+        assert_eq!(copy.line("EXISTS b"), Value::Integer((way != "out").into()), "{way}");
+    }
+}

@@ -95,3 +95,19 @@ fn a_master_with_other_data_than_the_stream_does_not_resume() {
         check(&replica, &master, "1");
     }
 }
+
+#[test]
+fn any_write_behind_replicaof_in_a_transaction_needs_a_full_synchronization() {
+    for write in ["FLUSHALL", "SWAPDB 0 2", "CLUSTER FLUSHSLOT 3300", "FUNCTION FLUSH"] {
+        let (old, new) = pair();
+        expect(&mut new.client(), "REPLICAOF NO ONE", "+OK");
+        let mut client = old.client();
+        expect(
+            &mut client,
+            &format!("MULTI;REPLICAOF 127.0.0.1 {};{write};EXEC", new.ingress),
+            "*[+OK, +OK]",
+        );
+        wait_until("the link is up", || client.info("master_link_status") == "up");
+        assert_eq!(new.client().info("sync_full"), "1", "{write}");
+    }
+}

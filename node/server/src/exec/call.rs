@@ -33,9 +33,8 @@ impl Core {
         self.telemetry.count_expired_fields(effects.expired_fields);
         let dirty = effects.dirty;
         self.data.add_dirty(dirty);
-        // A write that follows REPLICAOF in a transaction. The master's stream does not lead to these keys.
-        if self.data.is_imported() && dirty > 0 && !self.data.is_replaying() {
-            self.propagation.journal_mut().break_history();
+        if dirty > 0 || self.data.effects().databases.is_some() {
+            self.note_own_write();
         }
         self.notify_key_events(Some(context.session));
         let effects = self.data.effects_mut();
@@ -229,8 +228,9 @@ impl Core {
             tracking::remember_read(self, command, args, context.session);
         }
         if self.data.is_recording() {
-            let is_move =
-                |slot: &Slot| route::moves_key_of_sibling(&self.cluster, command.has(table::ASKING), *slot);
+            // A key that arrives at the ingress comes from another server.
+            let is_copy = command.has(table::ASKING) && context.origin != Origin::Ingress;
+            let is_move = |slot: &Slot| route::moves_key_of_sibling(&self.cluster, is_copy, *slot);
             let moved = slot.filter(|slot| self.propagation.journal().is_on() && is_move(slot));
             // A key that comes from a sibling, or returns from it, carries writes of ingress clients.
             let is_shared = |slot| is_move(&slot) || route::migrates_to_sibling(&self.cluster, slot);

@@ -31,6 +31,9 @@ pub fn run_call(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             core.announce_obstacle().map_err(|error| refuse(core, call, error))?;
         }
         core.close_gate();
+        if call.command.has(table::WRITE) {
+            core.note_own_write();
+        }
     }
     match call.kind {
         ServerCommand::AclCat => acl::cat(call),

@@ -69,6 +69,14 @@ impl Core {
         self.propagate_unless_internal(words, is_internal);
     }
 
+    /// Called for each write. One can follow REPLICAOF in a transaction, and the master's stream does not lead to its result.
+    #[inline]
+    pub fn note_own_write(&mut self) {
+        if self.data.is_imported() && !self.data.is_replaying() {
+            self.propagation.journal_mut().break_history();
+        }
+    }
+
     /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.
     #[inline(always)]
     pub fn begin_batch(&mut self) {

@@ -24,11 +24,12 @@ mod senders;
 mod transfer;
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::time::Instant;
 
 use base::NodeId;
 use bytes::Bytes;
-use cluster::Cluster;
+use cluster::{Cluster, Node};
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
@@ -162,14 +163,22 @@ fn delete_arrived(core: &mut Core, job: &Job, outcome: &Outcome) {
 }
 
 /// Whether the stream of the process, which leaves out moves between its cores, cannot describe this one: the `keys` return
-/// to a sibling, change their database, or have expired on the way.
+/// to a sibling, go elsewhere than their slot, change their database, or have expired on the way.
 fn misleads_followers(core: &Core, job: &Job, keys: &[Bytes]) -> bool {
     let (slot, db, now_ms) = (job.args.slot, job.context.db, runtime::clock::unix_ms());
     let has_expired =
         |key: &Bytes| core.data.keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
+    let MigrateArgs { host, port, .. } = &job.args;
+    let has_port =
+        |node: &&Node| node.sibling && [node.address.ports.tcp, node.address.ports.tls].contains(port);
+    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+    // The client may know the sibling by another address, and another host may use the same ports.
+    let sibling = core.cluster.nodes().find(has_port);
     moves_key_of_sibling(&core.cluster, true, slot)
-        || migrates_to_sibling(&core.cluster, slot)
-            && (job.args.db != i64::from(db) || keys.iter().any(has_expired))
+        || match migrates_to_sibling(&core.cluster, slot) {
+            true => sibling.is_none() || job.args.db != i64::from(db) || keys.iter().any(has_expired),
+            false => sibling.is_some_and(|node| is_local || node.address.ip == *host),
+        }
 }
 
 /// Replies to the client and resumes held commands.
