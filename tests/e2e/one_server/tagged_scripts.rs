@@ -134,3 +134,48 @@ fn the_first_eval_of_a_script_takes_no_lock_and_needs_permission() {
     }
     assert_eq!(lock_count(client), before);
 }
+
+const CONFINED: &str = "return redis.call('INCR', KEYS[1])";
+
+#[test]
+fn administrative_commands_do_not_overtake_a_script() {
+    let server = Server::start(2, &TAGGED);
+    let (mut admin, mut client) = (server.client(), server.client_on(0));
+    expect(&mut client, "ACL SETUSER u on nopass +@all ~*;AUTH u any", "+OK");
+    for script in [COUNT, CONFINED] {
+        for (change, undo) in [
+            ("ACL SETUSER u -incr", "ACL SETUSER u +incr"),
+            ("CONFIG SET min-replicas-to-write 1", "CONFIG SET min-replicas-to-write 0"),
+            ("CONFIG SET maxmemory 1", "CONFIG SET maxmemory 0"),
+            ("SCRIPT FLUSH", "SCRIPT FLUSH"),
+        ] {
+            let sha = client.call(&["SCRIPT", "LOAD", script]).text();
+            send(&mut client, &format!("EVALSHA {sha} 1 {{a}}n {{a}} 0;{change}"));
+            let replies = [next(&mut client), next(&mut client)];
+            assert!(replies[0].starts_with(':') && replies[1] == "+OK", "{change}: {replies:?}");
+            expect(&mut admin, undo, "+OK");
+        }
+    }
+}
+
+#[test]
+fn the_flags_of_a_script_count_on_a_core_that_has_not_run_it() {
+    for (core, key) in [(0, "KEYS[1]"), (1, "KEYS[1] .. ''")] {
+        let (server, script) = (Server::start(2, &[]), format!("#!lua\nreturn redis.call('EXISTS', {key})"));
+        let mut client = server.client_on(0);
+        let sha = client.call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", &script]).text();
+        assert_eq!(client.call(&["EVAL", &script, "1", "b"]).text(), ":0");
+        expect(&mut client, "CONFIG SET min-replicas-to-write 1", "+OK");
+        expect(&mut server.client_on(core), &format!("EVALSHA {sha} 1 a"), "-NOREPLICAS");
+    }
+}
+
+#[test]
+fn no_key_expires_between_the_scripts_of_a_transaction() {
+    let server = Server::start(2, &[]);
+    for mut client in [server.client_on(0), server.core(1)] {
+        let sha = client.call(&["SCRIPT", "LOAD", CONFINED]).text();
+        let line = format!("MULTI;SET a 5 PX 2;EVAL 'for _ = 1, 3e6 do end' 0;EVALSHA {sha} 1 a;PTTL a;EXEC");
+        expect(&mut client, &line, "*[+OK, null, :6, :2]");
+    }
+}

@@ -195,6 +195,10 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
         return Err(Obstacle::Later);
     }
     make_room(core);
+    // Its flags decide whether it may run.
+    if header.is_confined {
+        core.scripting.adopt_script(args[1], args[args.len() - 1]);
+    }
     match header.kind {
         Kind::Run | Kind::Asking => admit_frame(core, header, args, !request.is_ordered),
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
@@ -306,8 +310,7 @@ fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Repl
     let command = header.command();
     let own_args;
     let args = match args.split_last().filter(|_| header.is_confined) {
-        Some((body, words)) => {
-            core.scripting.adopt_script(words[1], body);
+        Some((_, words)) => {
             own_args = Args::new(words);
             &own_args
         }

@@ -68,6 +68,10 @@ pub fn choose_path(
     if !client.has_reply_queue() || client.in_multi() && command.cross_core != CrossCore::Exec {
         return Some(path);
     }
+    // Users, directives, pauses and the cache of scripts change on all cores at once, also for commands that are under way.
+    if command.has(table::ADMIN) || matches!(command.run, Run::Server(ServerCommand::ScriptFlush)) {
+        return None;
+    }
     let is_in_outbox = client.ahead() == core.ingress.outbox().ahead();
     if path == Path::Pipeline && is_in_outbox {
         return Some(Path::Outbox);

@@ -64,7 +64,7 @@ use crate::process::{REDIS_VERSION, random_u64};
 pub use crate::scripts::confined::ScriptKeys;
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::end_reservation;
-pub use crate::scripts::prepare::run_script;
+pub use crate::scripts::prepare::{run_script, script_of_sha};
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};

@@ -122,8 +122,9 @@ pub fn run_script(
     }
     running.user = caller.context.user.and_then(|user| core.access.users().by_id(user).cloned());
     core.begin_batch();
-    // The clock is frozen at the script's start time, which is later than the start of this event loop iteration.
-    core.env.set_clock(running.started_us / 1000);
+    // The script's start is later than that of this event loop iteration. But no key may expire within a transaction.
+    running.clock_ms = if is_alone { running.started_us / 1000 } else { core.env.now_ms() };
+    core.env.set_clock(running.clock_ms);
     core.scripting.start(running);
     let step = core.scripting.begin_script(&code, keys, rest, reply);
     drive_script(core, step, command, args, reply);
@@ -146,11 +147,21 @@ pub(super) fn find_code(
 }
 
 fn find_script(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result<Rc<Script>, Error> {
-    let engine = &mut core.scripting.engine;
-    if matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)) {
-        return engine.script_of_sha(args[1]).or_else(|| fetch_script(core, args[1])).ok_or(NO_SCRIPT);
+    if let Some(script) = script_of_sha(core, command, args) {
+        return script;
     }
-    engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))
+    core.scripting.engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))
+}
+
+/// The script of an EVALSHA, whose flags this core knows afterwards. `None` for another command.
+pub fn script_of_sha(
+    core: &mut Core,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Option<Result<Rc<Script>, Error>> {
+    matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)).then(|| {
+        core.scripting.engine.script_of_sha(args[1]).or_else(|| fetch_script(core, args[1])).ok_or(NO_SCRIPT)
+    })
 }
 
 /// Within a cross-core transaction: loads a script that EVAL has brought to another core.

@@ -35,7 +35,7 @@ pub fn end_killed_script(core: &mut Core) {
 pub fn run_slice(core: &mut Core) {
     let Some(suspended) = core.scripting.take_suspended() else { return };
     let SuspendedScript { next, command, args, proto, rest } = *suspended;
-    let Some(&RunningScript { caller, started, started_us, is_cross_core, .. }) = core.scripting.running()
+    let Some(&RunningScript { caller, started, clock_ms, is_cross_core, .. }) = core.scripting.running()
     else {
         return;
     };
@@ -44,7 +44,7 @@ pub fn run_slice(core: &mut Core) {
         core.resume_cross_core();
     }
     // No key expires during a script.
-    let now_ms = core.env.set_clock(started_us / 1000);
+    let now_ms = core.env.set_clock(clock_ms);
     let step = match next {
         Continuation::Answer(answer) => core.scripting.engine.resume(answer),
         Continuation::Retry(step) => step,

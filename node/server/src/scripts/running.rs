@@ -49,8 +49,10 @@ pub struct RunningScript {
     /// It was killed by SCRIPT KILL or FUNCTION KILL and ends when it is resumed.
     pub(super) is_killed: bool,
     pub(super) started: TscInstant,
-    /// Start time in unix microseconds, at which the script's clock is frozen.
+    /// Start time in unix microseconds, at which TIME is frozen.
     pub(super) started_us: u64,
+    /// The time by which its keys expire, in unix milliseconds.
+    pub(super) clock_ms: u64,
 }
 
 impl RunningScript {
@@ -82,6 +84,7 @@ impl RunningScript {
             is_killed: false,
             started: TscInstant::now(),
             started_us: clock::unix_us(),
+            clock_ms: 0,
         }
     }
 

@@ -46,7 +46,7 @@ use crate::ingress::fan_out::plan_of;
 use crate::ingress::queued::is_message;
 use crate::process::env::Env;
 use crate::route;
-use crate::scripts::{ScriptKeys, set_siblings_busy};
+use crate::scripts::{ScriptKeys, script_of_sha, set_siblings_busy};
 use crate::writes::end_watches;
 
 /// A request whose cross-core transaction has begun.
@@ -201,6 +201,8 @@ pub(super) fn admit_command(
     args: &Args<'_>,
     context: ExecContext,
 ) -> Result<(), Obstacle> {
+    // An unknown script is reported when it runs.
+    _ = script_of_sha(core, command, args);
     admit_across_cores(core, Demand::request(command, core.flags_of(command, args)), args, context)?;
     whole::check_command(core, command, args).map_err(Obstacle::Route)
 }
