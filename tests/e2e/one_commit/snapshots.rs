@@ -216,7 +216,7 @@ fn a_restored_file_does_not_cover_up_missing_slots() {
 fn a_save_does_not_keep_the_file_of_a_core_that_has_only_evicted() {
     let mut pair = Pair::start(&[]);
     for line in ["SET a old EX 9999", "SAVE", "CONFIG SET maxmemory-policy volatile-random maxmemory 1"] {
-        assert_eq!(pair.ask(line), "OK");
+        assert_eq!(pair.ask(line), "+OK");
     }
     wait_until("the key is evicted", || pair.ask("EXISTS a") == ":0");
     pair.ask("CONFIG SET maxmemory 0");

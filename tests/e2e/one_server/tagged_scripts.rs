@@ -164,7 +164,7 @@ fn the_flags_of_a_script_count_on_a_core_that_has_not_run_it() {
         let (server, script) = (Server::start(2, &[]), format!("#!lua\nreturn redis.call('EXISTS', {key})"));
         let mut client = server.client_on(0);
         let sha = client.call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", &script]).text();
-        assert_eq!(client.call(&["EVAL", &script, "1", "b"]).text(), ":0");
+        assert_eq!(client.call(&["EVAL", &script, "1", "b"]).to_string(), ":0");
         expect(&mut client, "CONFIG SET min-replicas-to-write 1", "+OK");
         expect(&mut server.client_on(core), &format!("EVALSHA {sha} 1 a"), "-NOREPLICAS");
     }
