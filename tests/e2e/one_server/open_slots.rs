@@ -114,3 +114,20 @@ fn a_replica_follows_keys_that_do_not_take_the_way_of_their_slot() {
         assert_eq!(copy.line("EXISTS b"), Value::Integer((way != "out").into()), "{way}");
     }
 }
+
+#[test]
+fn neither_a_failed_migrate_nor_an_announced_port_costs_a_full_synchronization() {
+    let announced = kit::free_ports(2).to_string();
+    let (server, replica) =
+        (Server::start(2, &["--cluster-announce-port", &announced]), Server::start(1, &[]));
+    expect(&mut replica.client(), &format!("REPLICAOF 127.0.0.1 {}", server.ingress), "+OK");
+    let (mut client, mut source) = (server.client(), server.core(0));
+    expect(&mut client, "SET b 1;WAIT 1 0", ":1");
+    let migrate = format!("MIGRATE 127.0.0.1 {} b 0 10000", server.process.port + 1);
+    expect(&mut source, &migrate, "-ERR");
+    set_slot(&server, 1, "IMPORTING", 0);
+    set_slot(&server, 0, "MIGRATING", 1);
+    expect(&mut source, &migrate, "+OK");
+    expect(&mut client, "SET c 1;WAIT 1 0", ":1");
+    assert_eq!(client.info("sync_full"), "1");
+}

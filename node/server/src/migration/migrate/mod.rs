@@ -44,6 +44,7 @@ use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::senders::Senders;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
+use crate::process::settings::nth_port;
 use crate::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::scripts::spawn_between_scripts;
 use crate::writes;
@@ -168,17 +169,27 @@ fn misleads_followers(core: &Core, job: &Job, keys: &[Bytes]) -> bool {
     let (slot, db, now_ms) = (job.args.slot, job.context.db, runtime::clock::unix_ms());
     let has_expired =
         |key: &Bytes| core.data.keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
-    let MigrateArgs { host, port, .. } = &job.args;
-    let has_port =
-        |node: &&Node| node.sibling && [node.address.ports.tcp, node.address.ports.tls].contains(port);
+    // The client may know a sibling by another address, and another host may use the same ports.
+    let (sibling, host) = (sibling_with_port(core, job.args.port), &job.args.host);
     let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    // The client may know the sibling by another address, and another host may use the same ports.
-    let sibling = core.cluster.nodes().find(has_port);
+    let is_expected = migrates_to_sibling(&core.cluster, slot);
+    let goes_elsewhere =
+        sibling.map_or(is_expected, |node| !is_expected && (is_local || node.address.ip == *host));
     moves_key_of_sibling(&core.cluster, true, slot)
-        || match migrates_to_sibling(&core.cluster, slot) {
-            true => sibling.is_none() || job.args.db != i64::from(db) || keys.iter().any(has_expired),
-            false => sibling.is_some_and(|node| is_local || node.address.ip == *host),
-        }
+        || goes_elsewhere && !keys.is_empty()
+        || is_expected && (job.args.db != i64::from(db) || keys.iter().any(has_expired))
+}
+
+/// The sibling that listens on `port`, or announces it.
+fn sibling_with_port(core: &Core, port: u16) -> Option<&Node> {
+    let config = core.env.config();
+    core.mesh.siblings().find_map(|index| {
+        let node = core.cluster.find_node(core.mesh.node_id(index))?;
+        let bound = [config.network.port, config.tls.port].map(|first| nth_port(first, index.into()));
+        let announced =
+            [node.address.ports.tcp, node.address.ports.tls, node.client_tcp_port, node.client_tls_port];
+        (bound.contains(&port) || announced.contains(&port)).then_some(node)
+    })
 }
 
 /// Replies to the client and resumes held commands.
