@@ -1,9 +1,12 @@
 //! The ingress while a move with MIGRATE between two cores is unfinished.
 
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
 use kit::{Value, wait_until};
 
 use super::without_lock::lock_count;
-use super::{Server, expect, next};
+use super::{Server, expect, next, send};
 
 /// Sends CLUSTER SETSLOT for the slot of `b` to `core`, with the ID of the core `named`.
 fn set_slot(server: &Server, core: u16, action: &str, named: u16) {
@@ -130,4 +133,48 @@ fn neither_a_failed_migrate_nor_an_announced_port_costs_a_full_synchronization()
     expect(&mut source, &migrate, "+OK");
     expect(&mut client, "SET c 1;WAIT 1 0", ":1");
     assert_eq!(client.info("sync_full"), "1");
+}
+
+#[test]
+fn a_replica_follows_copies_and_keys_that_another_server_brings_to_a_core() {
+    for (is_copy, value) in [(true, "copy"), (false, "foreign")] {
+        let [server, replica, other] = [2, 1, 1].map(|cores| Server::start(cores, &[]));
+        let (mut copy, mut client) = (replica.client(), server.client());
+        expect(&mut copy, &format!("REPLICAOF 127.0.0.1 {}", server.ingress), "+OK");
+        wait_until("the link is up", || copy.info("master_link_status") == "up");
+        let mut source = if is_copy { server.core(0) } else { other.core(0) };
+        expect(&mut source, &format!("SET b {value}"), "+OK");
+        set_slot(&server, 1, "IMPORTING", 0);
+        set_slot(&server, 0, "MIGRATING", 1);
+        let migrate = format!("MIGRATE 127.0.0.1 {} b 0 10000", server.process.port + 1);
+        expect(&mut source, &if is_copy { format!("{migrate} COPY;DEL b") } else { migrate }, "");
+        [1, 0].into_iter().for_each(|core| set_slot(&server, core, "NODE", 1));
+        expect(&mut client, "SET last 1;GET b", value);
+        wait_until("it has caught up", || copy.line("EXISTS last") == Value::Integer(1));
+        expect(&mut copy, "GET b", value);
+    }
+}
+
+#[test]
+fn a_replica_loses_a_key_that_goes_to_another_host_with_the_port_of_a_sibling() {
+    let (server, replica) = (Server::start(2, &["--bind", "127.0.0.1"]), Server::start(1, &[]));
+    let port = server.process.port + 1;
+    let other = TcpListener::bind(("127.0.0.2", port)).unwrap();
+    let (mut copy, mut client, mut source) = (replica.client(), server.client(), server.core(0));
+    expect(&mut copy, &format!("REPLICAOF 127.0.0.1 {}", server.ingress), "+OK");
+    expect(&mut client, "SET b 1;WAIT 1 0", ":1");
+    set_slot(&server, 1, "IMPORTING", 0);
+    set_slot(&server, 0, "MIGRATING", 1);
+    send(&mut source, &format!("MIGRATE 127.0.0.2 {port} b 0 10000"));
+    let mut target = other.accept().unwrap().0;
+    // SELECT and RESTORE-ASKING.
+    for _ in 0..2 {
+        assert!(target.read(&mut [0; 1024]).unwrap() > 0);
+        target.write_all(b"+OK\r\n").unwrap();
+    }
+    assert_eq!(next(&mut source), "+OK");
+    [1, 0].into_iter().for_each(|core| set_slot(&server, core, "NODE", 1));
+    expect(&mut client, "SET last 1", "+OK");
+    wait_until("it has caught up", || copy.line("EXISTS last") == Value::Integer(1));
+    expect(&mut copy, "EXISTS b", ":0");
 }

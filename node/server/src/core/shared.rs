@@ -10,6 +10,7 @@ use crate::coordinator::Turns;
 use crate::definitions::indexes::SharedIndexes;
 use crate::eviction::shared::SharedMemory;
 use crate::group::SharedGroup;
+use crate::migration::Transit;
 use crate::propagation::journal::Journals;
 use crate::pubsub::directory::Directory;
 use crate::replication::process::ProcessReplication;
@@ -23,6 +24,8 @@ use crate::storage::rdb::gather::Offers;
 pub struct Shared {
     /// What the cores have written for the replicas of the process, while it waits for a sibling.
     pub journals: Journals,
+    /// The keys that MIGRATE may be taking to a sibling.
+    pub transit: Transit,
     /// The turns of the cores at the coordinator lock.
     pub turns: Turns,
     /// What the cores and the bus thread have for each other.
@@ -55,6 +58,7 @@ impl Shared {
     pub fn new(config: &Config, cores: usize) -> Shared {
         Shared {
             journals: Journals::new(cores),
+            transit: Transit::default(),
             turns: Turns::new(cores),
             bus_mail: Arc::new(Mail::new(cores)),
             directories: (0..cores).map(|_| Arc::default()).collect(),

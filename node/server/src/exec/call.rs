@@ -237,8 +237,8 @@ impl Core {
             let is_ordered = context.origin == Origin::Ingress
                 || command.has(table::ASKING) && slot.is_some_and(is_shared);
             self.propagation.add_effects(&self.env, &mut self.data, command, args, moved.is_some());
-            if let Some(slot) = moved.filter(|_| command.has(table::ASKING)) {
-                self.propagate_expiry(slot, args[1]);
+            if let Some(slot) = moved.filter(|_| command.has(table::ASKING) && outcome.is_ok()) {
+                self.propagate_arrival(slot, args[1]);
             }
             if is_ordered {
                 self.aof.order_after_siblings();

@@ -133,11 +133,15 @@ impl Core {
         }
     }
 
-    /// Tells the replicas of the process when `key` expires. MIGRATE has brought it from a sibling with a relative time.
-    pub fn propagate_expiry(&mut self, slot: Slot, key: &[u8]) {
+    /// MIGRATE has brought `key` for a slot of a sibling. The replicas of the process have it already, but its time to live may
+    /// have been relative.
+    pub fn propagate_arrival(&mut self, slot: Slot, key: &[u8]) {
         let keys = self.data.keys();
-        if let (db, Some(at_ms)) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()))
-        {
+        let (db, expiry) = (keys.selected(), keys.get(slot, key).and_then(|entry| entry.expire_at()));
+        if !self.shared.transit.arrive(db, key) {
+            // It is a copy, or comes from another server. It counts only once the sibling has no key of that name.
+            self.propagation.journal_mut().break_history();
+        } else if let Some(at_ms) = expiry {
             self.propagate_to_process(Some(db), &[b"PEXPIREAT", key, at_ms.to_string().as_bytes()]);
         }
     }

@@ -13,7 +13,8 @@
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
-//! `senders` is the part of the target, and `cancel` that of a SETSLOT that ends a move too early.
+//! `senders` is the part of the target, and `cancel` that of a SETSLOT that ends a move too early. `transit` tells which keys
+//! stay in the process.
 
 mod args;
 mod cancel;
@@ -22,20 +23,21 @@ mod migrating_keys;
 mod reshard_tools;
 mod senders;
 mod transfer;
+mod transit;
 
 use std::cell::RefCell;
-use std::net::IpAddr;
 use std::time::Instant;
 
 use base::NodeId;
 use bytes::Bytes;
-use cluster::{Cluster, Node};
+use cluster::Cluster;
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
 pub use self::cancel::{await_other_holder, claim_if_emptied, report_keys};
 pub use self::reshard_tools::{extra_keys, note_listed_keys};
 pub use self::senders::close_replaced_senders;
+pub use self::transit::Transit;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
 use crate::migration::migrate::idle_connections::IdleConnections;
@@ -44,7 +46,6 @@ use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::senders::Senders;
 use crate::migration::migrate::transfer::{Outcome, transfer};
 use crate::migration::replicas::replicas_reach;
-use crate::process::settings::nth_port;
 use crate::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::scripts::spawn_between_scripts;
 use crate::writes;
@@ -91,6 +92,9 @@ pub fn begin_migrate(
     let named = args.keys.len();
     args.keys.extend(extra);
     core.migration.migrate.migrating_keys.add(args.slot, &args.keys);
+    if !args.copy {
+        core.shared.transit.begin(context.db, &args.keys);
+    }
     let awaits_replicas = !args.copy && has_target_with_replicas(&core.cluster, &args);
     // `redis-cli --cluster fix` also has nodes send the keys of a slot that is no longer theirs.
     let is_source = core.cluster.serves(args.slot) && core.cluster.migrating_to(args.slot).is_some();
@@ -149,10 +153,11 @@ fn delete_arrived(core: &mut Core, job: &Job, outcome: &Outcome) {
         core.cluster.note_interrupted_move(*slot);
     }
     core.migration.migrate.migrating_keys.remove(*slot, keys);
+    let on_sibling = if *copy { 0 } else { core.shared.transit.end(keys, &outcome.arrived) };
     // If this node has become a replica, its master must delete the keys.
     if !copy && core.cluster.myself().is_master() {
         let stays_in_process = migrates_to_sibling(&core.cluster, *slot);
-        if core.propagation.journal().is_on() && misleads_followers(core, job, &outcome.arrived) {
+        if core.propagation.journal().is_on() && misleads_followers(core, job, &outcome.arrived, on_sibling) {
             core.propagation.journal_mut().break_history();
         }
         core.propagation.mute_journal(stays_in_process);
@@ -163,33 +168,16 @@ fn delete_arrived(core: &mut Core, job: &Job, outcome: &Outcome) {
     }
 }
 
-/// Whether the stream of the process, which leaves out moves between its cores, cannot describe this one: the `keys` return
-/// to a sibling, go elsewhere than their slot, change their database, or have expired on the way.
-fn misleads_followers(core: &Core, job: &Job, keys: &[Bytes]) -> bool {
+/// Whether the stream of the process, which leaves out moves between its cores, cannot describe this one: the `keys` leave the
+/// target of their slot, go elsewhere than their slot, or have expired on the way. So many of them are `on_sibling`.
+fn misleads_followers(core: &Core, job: &Job, keys: &[Bytes], on_sibling: usize) -> bool {
     let (slot, db, now_ms) = (job.args.slot, job.context.db, runtime::clock::unix_ms());
     let has_expired =
         |key: &Bytes| core.data.keys().get_in(db, slot, key).is_some_and(|entry| entry.is_expired(now_ms));
-    // The client may know a sibling by another address, and another host may use the same ports.
-    let (sibling, host) = (sibling_with_port(core, job.args.port), &job.args.host);
-    let is_local = host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
-    let is_expected = migrates_to_sibling(&core.cluster, slot);
-    let goes_elsewhere =
-        sibling.map_or(is_expected, |node| !is_expected && (is_local || node.address.ip == *host));
-    moves_key_of_sibling(&core.cluster, true, slot)
-        || goes_elsewhere && !keys.is_empty()
-        || is_expected && (job.args.db != i64::from(db) || keys.iter().any(has_expired))
-}
-
-/// The sibling that listens on `port`, or announces it.
-fn sibling_with_port(core: &Core, port: u16) -> Option<&Node> {
-    let config = core.env.config();
-    core.mesh.siblings().find_map(|index| {
-        let node = core.cluster.find_node(core.mesh.node_id(index))?;
-        let bound = [config.network.port, config.tls.port].map(|first| nth_port(first, index.into()));
-        let announced =
-            [node.address.ports.tcp, node.address.ports.tls, node.client_tcp_port, node.client_tls_port];
-        (bound.contains(&port) || announced.contains(&port)).then_some(node)
-    })
+    match migrates_to_sibling(&core.cluster, slot) {
+        true => on_sibling < keys.len() || keys.iter().any(has_expired),
+        false => on_sibling > 0 || moves_key_of_sibling(&core.cluster, true, slot),
+    }
 }
 
 /// Replies to the client and resumes held commands.
