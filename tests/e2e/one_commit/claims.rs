@@ -71,6 +71,25 @@ fn a_transaction_on_a_slot_whose_claim_is_not_saved_is_not_torn() {
 }
 
 #[test]
+fn a_reload_at_the_end_of_a_move_leaves_no_old_keys_in_the_aof_of_the_source() {
+    let mut pair = Pair::start(&[&AOF[..], &["--enable-debug-command", "yes"]].concat());
+    let obstacle = pair.claim_without_saving();
+    pair.core(1).line("DEBUG RELOAD");
+    clear(&obstacle);
+    wait_until("the slot has moved", || pair.core(1).line("GET a").text().starts_with("MOVED"));
+    assert_eq!(pair.ask("DEL a"), ":1");
+    let back = format!(
+        "CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {}",
+        pair.core(1).line("CLUSTER MYID").text()
+    );
+    wait_until("the move back begins", || pair.core(0).line(&back).text() == "OK");
+    wait_until("it has ended", || pair.core(0).line("GET a").text().starts_with("MOVED"));
+    pair.process.kill();
+    pair.restart(&[]);
+    assert_eq!(pair.ask("EXISTS a"), ":0");
+}
+
+#[test]
 fn keys_stay_where_they_are_if_the_source_cannot_note_their_move() {
     let pair = Pair::start(&AOF);
     assert_eq!(pair.ask("SET a 0"), "+OK");

@@ -131,6 +131,10 @@ impl StagedLoad {
         self.loader.rest()
     }
 
+    pub(super) fn has_keys_in(&self, slot: Slot) -> bool {
+        self.keys.total_in_slot(slot) > 0
+    }
+
     /// Whether the snapshot is complete.
     pub fn is_complete(&self) -> bool {
         self.complete

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use base::Slot;
 use cluster::SlotSet;
 use config::reason;
 use runtime::executor;
@@ -73,7 +74,6 @@ impl FileLoad {
             Err(e) => return Err(format!("{name}: {}. Exiting.", reason(&e))),
         };
         core.loading.begin(core.env.now_ms(), size);
-        // A replica keeps expired keys until its master deletes them.
         // A replica waits for its master's deletions. So do the replicas of the process after DEBUG RELOAD.
         let keeps = core.cluster.myself().is_replica() || core.shared.replication.is_used();
         let staged = StagedLoad::begin(
@@ -145,6 +145,15 @@ fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
     let mut reading = FileLoad::open(core, &path)?.ok_or(format!("There is no file {}", path.display()))?;
     while reading.step(core, Duration::MAX)? == Progress::NeedsInput {
         block_on(reading.read())?;
+    }
+    // A save leaves out a slot that a sibling has just taken. If its keys went now, the AOF would never get their deletion.
+    let is_leaving = |slot| core.migration.is_exporting(slot) || core.cluster.migrating_to(slot).is_some();
+    let is_missing = |slot: &Slot| is_leaving(*slot) && !reading.staged.has_keys_in(*slot);
+    if let Some(slot) = core.data.keys().all_slots_with_keys().find(is_missing) {
+        return Err(format!(
+            "The file {} lacks slot {slot}, which is being migrated. Try again.",
+            path.display()
+        ));
     }
     core.data.before_reload();
     reading.install(core, present)?;
