@@ -157,6 +157,16 @@ fn each_kind_of_client_is_refused_on_each_path() {
 }
 
 #[test]
+fn a_transaction_can_read_and_delete_while_the_memory_is_full() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client_on(0);
+    expect(&mut client, "MSET a 1 b 2 {b}2 3;CONFIG SET maxmemory 1", "+OK");
+    expect(&mut client, "MULTI;DEL a;SET b 4;EXEC", "-EXECABORT");
+    expect(&mut client, "MULTI;GET a;DEL a b;EXEC", "*[1, :2]");
+    expect(&mut server.core(0), "MULTI;GET {b}2;DEL {b}2;EXEC", "*[3, :1]");
+}
+
+#[test]
 fn a_transaction_that_fills_the_memory_runs_to_its_end() {
     let server = Server::start(2, &[]);
     let mut client = server.client_on(0);
