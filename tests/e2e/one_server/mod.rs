@@ -15,6 +15,7 @@ mod order;
 mod permissions;
 mod replicas;
 mod roles;
+mod script_messages;
 mod scripts;
 mod search;
 mod stream;

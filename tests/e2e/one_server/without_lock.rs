@@ -113,6 +113,11 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
         (&format!("EVALSHA {sha} 2 a d"), ":2"),
         (&format!("EVALSHA {sha} 2 {{d}}1 {{d}}2"), ":2"),
         ("FCALL sum 3 a d {b}n", ":3"),
+        ("EVAL \"return #redis.call('TIME')\" 0", ":2"),
+        (
+            "EVAL \"return redis.call('SUNIONSTORE', KEYS[1], KEYS[2]) + #redis.call('ZUNION', 2, KEYS[1], KEYS[2])\" 2 {a}z {b}z",
+            ":0",
+        ),
         ("XGROUP CREATE {a}s g $ MKSTREAM;XGROUP CREATE {b}s g $ MKSTREAM", "+OK"),
     ] {
         expect(client, requests, reply);

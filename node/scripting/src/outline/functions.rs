@@ -73,6 +73,7 @@ impl<'a> Reader<'_, 'a> {
                 (_, argument) => argument,
             });
         }
+        self.last_call = (self.rest.as_ptr().addr(), self.calls.len());
         match (self.role, values) {
             (Role::Loading | Role::Sibling, _) => {}
             (_, [Value::Either(names), ..]) => {

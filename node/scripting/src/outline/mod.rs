@@ -13,6 +13,7 @@ mod tokens;
 mod values;
 
 use std::collections::BTreeMap;
+use std::mem;
 
 use tokens::Token::{self, End, Number, Symbol, Text, Word};
 use values::{Site, Table, UNKNOWN, UNKNOWNS, Value};
@@ -22,6 +23,8 @@ use values::{Site, Table, UNKNOWN, UNKNOWNS, Value};
 pub enum Argument<'a> {
     /// This string.
     Literal(&'a [u8]),
+    /// This whole number, from 1 on.
+    Integer(u32),
     /// An element of KEYS, or nil; with its number, from 1, if that is known.
     Key(Option<u32>),
     /// Any number of elements of KEYS. Only the last argument can be that.
@@ -38,6 +41,8 @@ pub enum Argument<'a> {
 pub struct Outline<'a> {
     /// The arguments of each call of `redis.call` and `redis.pcall`.
     pub calls: Vec<Vec<Argument<'a>>>,
+    /// The indexes of those whose reply is thrown away.
+    pub discarded: Vec<usize>,
     /// It runs no longer than a transaction of as many commands.
     pub ends_soon: bool,
 }
@@ -65,7 +70,8 @@ pub(crate) fn read<'a>(code: &'a [u8], function: Option<&'a str>) -> Option<Outl
         reader.expect(End)?;
         reader.enter_escaped()?;
         if !reader.has_widened {
-            return Some(Outline { calls: reader.calls, ends_soon: !reader.may_last });
+            let Reader { calls, discarded, may_last, .. } = reader;
+            return Some(Outline { calls, discarded, ends_soon: !may_last });
         }
         (widened, fuel) = (reader.widened, reader.fuel);
     }
@@ -118,6 +124,9 @@ struct Reader<'t, 'a> {
     /// How many more tokens may be read.
     fuel: usize,
     calls: Vec<Vec<Argument<'a>>>,
+    discarded: Vec<usize>,
+    /// The place in the text at which the last of `calls` ends, and the first of those that it stands for.
+    last_call: (Site, usize),
     may_last: bool,
 }
 
@@ -220,6 +229,9 @@ impl<'a> Reader<'_, 'a> {
     fn call_or_assignment(&mut self) -> Option<()> {
         let targets = self.list(Self::suffixed)?;
         if !self.skip(Symbol("=")) {
+            if self.last_call.0 == self.rest.as_ptr().addr() {
+                self.discarded.extend(mem::take(&mut self.last_call).1..self.calls.len());
+            }
             return Some(());
         }
         let values = self.list(Self::expression)?;
@@ -267,7 +279,7 @@ impl<'a> Reader<'_, 'a> {
         for (place, name) in names.into_iter().enumerate() {
             self.declare(name, if place == 1 { element } else { UNKNOWN })?;
         }
-        let is_nested = std::mem::replace(&mut self.is_in_loop, true);
+        let is_nested = mem::replace(&mut self.is_in_loop, true);
         if is_nested {
             self.note_unbounded();
         }

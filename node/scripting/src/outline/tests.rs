@@ -9,6 +9,7 @@ fn outline(code: &str) -> Option<String> {
 fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
     let word = |argument: &Argument<'_>| match argument {
         Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
+        Argument::Integer(number) => number.to_string(),
         Argument::Key(_) => "K".into(),
         Argument::Keys => "K*".into(),
         Argument::Element(at) => format!("ARGV{at}"),
@@ -23,8 +24,9 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        ("local one, n = 1, 2 redis.call('zunion', one, KEYS[1], n, 1 + 1) n = 3", "zunion 1 K ? ?"),
         ("redis.call('set', ARGV[2], ARGV[1 + 1])", "set ARGV2 ?"),
-        ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K ?"),
+        ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K 1"),
         ("local a, b = unpack(KEYS) for _, k in ipairs({a, b}) do redis.call('ttl', k) end", "ttl K"),
         ("local names = {due = KEYS[2]} redis.call('ttl', names.due)", "ttl K"),
         ("local k if ARGV[1] then k = KEYS[1] else k = KEYS[2] end redis.call('ttl', k)", "ttl K"),
@@ -57,6 +59,19 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
         ),
     ] {
         assert_eq!(outline(code).as_deref(), Some(expected), "{code}");
+    }
+}
+
+#[test]
+fn only_a_call_that_is_a_whole_statement_throws_its_reply_away() {
+    for (code, expected) in [
+        ("redis.call('a') local n = redis.call('b') redis.pcall('c') return redis.call('d')", &[0, 2][..]),
+        ("redis.call('a', redis.call('b')) tostring(redis.call('c')) redis.call('d'):len()", &[1]),
+        ("redis.call(ARGV[1] and 'a' or 'b') pcall(redis.call, 'c') n = redis.call('d')", &[0, 1, 2]),
+        ("local function f() return redis.call('a') end f() if redis.call('b') then f() end", &[]),
+        ("local function f(g) g('a') end f(redis.call) local n = redis.call('b') f(tostring)", &[0]),
+    ] {
+        assert_eq!(read(code.as_bytes(), None).unwrap().discarded, expected, "{code}");
     }
 }
 

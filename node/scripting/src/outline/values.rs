@@ -87,6 +87,7 @@ impl<'a> Reader<'_, 'a> {
     pub(super) fn escape(&mut self, value: Value<'a>) -> Option<Argument<'a>> {
         match value {
             Value::Plain(argument) => return Some(argument),
+            Value::Positive(number) => return Some(Argument::Integer(number)),
             Value::Redis | Value::RedisCall | Value::RegisterFunction | Value::Loop(_) => return None,
             Value::Table(_, site) => self.widen(site, UNKNOWN)?,
             Value::Closure(closure) => self.escaped.push(closure),

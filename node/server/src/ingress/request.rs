@@ -65,7 +65,10 @@ pub fn choose_path(
         probe::mark(Mark::PipelineWaitsForSiblings);
         return None;
     }
-    if !client.has_reply_queue() || client.in_multi() && command.cross_core != CrossCore::Exec {
+    // The messages that an earlier request has posted may still be at the gate.
+    let has_earlier =
+        client.has_reply_queue() || command.has(table::PUBSUB) && core.mesh.gates().has_pieces();
+    if !has_earlier || client.in_multi() && command.cross_core != CrossCore::Exec {
         return Some(path);
     }
     // Users, directives, pauses and the cache of scripts change on all cores at once, also for commands that are under way.
@@ -84,7 +87,7 @@ pub fn choose_path(
         if earlier == slot && !core.env.process().any_core_holds_writes()
             || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
     let may_go = match path {
-        _ if command.cross_core == CrossCore::Exec || queued::is_message(command) => false,
+        _ if command.cross_core == CrossCore::Exec || command.has(table::PUBSUB) => false,
         Path::AnyCore => false,
         _ => keys == KeySlots::None || is_on_same_way,
     };

@@ -8,12 +8,13 @@
 //!   anything that could break it, it calls `Core::close_gate`.
 //! - **Strictly serializable.** A core runs the pieces that were queued before a request was sent, ahead of that request:
 //!   all of them once it has received from its clients, and before a message those that its sender has seen.
-//! - A coordinator holds the gate of each core that it holds, and so comes after that core's pieces.
+//! - A coordinator holds the gate of each core that it holds, and so comes after that core's pieces. Only posted
+//!   messages still pass: they use no key, and their sender cannot wait.
 
 use std::collections::VecDeque;
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Slot;
@@ -82,6 +83,14 @@ pub struct Piece {
     pub joint_answer: Option<JointAnswer>,
 }
 
+impl Piece {
+    /// Whether it has posted messages instead of commands (`pubsub::posted`).
+    #[inline]
+    pub fn is_posted(&self) -> bool {
+        self.needs == Admits::Messages && self.reply_to.is_none()
+    }
+}
+
 /// A slot that a piece uses.
 #[derive(Clone, Copy)]
 pub struct SlotUse {
@@ -145,6 +154,8 @@ struct Gate {
     /// The numbers of pieces that were ever queued, and that have run.
     queued: AtomicU64,
     finished: AtomicU64,
+    /// The bytes of the posted pieces that have not run.
+    posted: AtomicUsize,
     /// Keys were written there that have yet to be offered to their blocked clients.
     has_unserved: AtomicBool,
     entry: Mutex<Entry>,
@@ -190,6 +201,11 @@ impl Gates {
     #[inline]
     pub(super) fn queued_for(&self, core: u16) -> u64 {
         self.all[usize::from(core)].queued.load(SeqCst)
+    }
+
+    /// The bytes of posted messages that wait for `core`.
+    pub(super) fn posted_for(&self, core: u16) -> usize {
+        self.all[usize::from(core)].posted.load(SeqCst)
     }
 
     fn finished_by(&self, core: u16) -> u64 {
@@ -268,7 +284,7 @@ impl Gates {
     ) -> Result<(), Refusal> {
         let Pieces { pieces, slots, has_stream, joins_answers } = all;
         let mut entries: SmallVec<[_; 8]> = pieces.iter().map(|piece| self.lock(piece.core)).collect();
-        if entries.iter().any(|entry| entry.is_held) {
+        if entries.iter().any(|entry| entry.is_held) && !pieces.iter().all(Piece::is_posted) {
             return Err(Refusal::Held);
         }
         let place = |used: &SlotUse| pieces.partition_point(|piece| piece.core < used.core);
@@ -307,6 +323,9 @@ impl Gates {
             piece.tickets =
                 allocator::uncounted(|| Tickets { aof: copy(has_aof), stream: copy(*has_stream) });
             piece.reply_to.iter_mut().for_each(|reply_to| reply_to.1 = reply_seq);
+            if piece.is_posted() {
+                self.all[usize::from(piece.core)].posted.fetch_add(piece.frames.len(), SeqCst);
+            }
             allocator::add_held_bytes(-allocator::bytes_of(&piece.frames));
             allocator::shared(|| entry.queue.push_back(piece));
         }
@@ -331,6 +350,9 @@ impl Gates {
 
     /// A piece has run, and the clients that waited for its keys are served.
     pub fn finish(&self, piece: Piece) {
+        if piece.is_posted() {
+            self.all[usize::from(self.own)].posted.fetch_sub(piece.frames.len(), SeqCst);
+        }
         allocator::uncounted(|| drop(piece.tickets));
         self.all[usize::from(self.own)].finished.store(self.begun, SeqCst);
     }

@@ -61,7 +61,7 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
         .flat_map(move |rest| (rest.trailing_zeros() as usize..cores).step_by(64))
 }
 
-/// Writes wait while the notices that have no room in the queues take more than this many bytes.
+/// Writes wait while the notices that have no room in the queues, or the messages posted to a core, take more bytes than this.
 const NOTICES_MAX: usize = 1 << 20;
 
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
@@ -134,6 +134,8 @@ pub struct Mesh<M> {
     /// Empty buffers for reuse.
     spare: Vec<Vec<u8>>,
     unsent: Unsent,
+    /// A core to which this one has posted messages, and that is behind with them.
+    crowded: Option<u16>,
     /// The memory of the buffers for frames, when it was last measured.
     buffer_bytes: usize,
 }
@@ -234,6 +236,7 @@ impl<M: Payload> Mesh<M> {
             passed_over: VecDeque::new(),
             spare: Vec::new(),
             unsent: Unsent::default(),
+            crowded: None,
             buffer_bytes: 0,
         }
     }
@@ -373,10 +376,16 @@ impl<M: Payload> Mesh<M> {
         self.buffer_bytes = in_use.chain(&self.spare).map(Vec::capacity).sum();
     }
 
-    /// Whether there are so many notices that their senders must wait.
+    /// Whether there are so many notices or posted messages that their senders must wait.
     #[inline]
-    pub fn is_congested(&self) -> bool {
-        self.unsent.notices > 0 && self.unsent.notices > probe::limit(NOTICES_MAX, 1)
+    pub fn is_congested(&mut self) -> bool {
+        self.crowded = self.crowded.filter(|core| self.is_crowded(*core));
+        self.crowded.is_some()
+            || self.unsent.notices > 0 && self.unsent.notices > probe::limit(NOTICES_MAX, 1)
+    }
+
+    fn is_crowded(&self, core: u16) -> bool {
+        self.gates.posted_for(core) > probe::limit(NOTICES_MAX, 1)
     }
 
     /// The next received message, with the sender's core number.
@@ -440,6 +449,13 @@ impl<M: Payload> Mesh<M> {
     ) -> Result<(), Refusal> {
         pieces.pieces.iter().for_each(|piece| self.wake(piece.core));
         self.gates.queue(pieces, commit)
+    }
+
+    /// Queues pieces of [posted](gates::Piece::is_posted) messages.
+    pub fn post(&mut self, pieces: &mut Pieces) {
+        let crowded = pieces.pieces.iter().map(|piece| piece.core).find(|core| self.is_crowded(*core));
+        self.crowded = crowded.or(self.crowded);
+        self.queue_pieces(pieces, || Some(0)).expect("no gate refuses them");
     }
 
     /// Has the next [`Mesh::flush`] wake a sibling if it sleeps.
@@ -544,9 +560,9 @@ impl<M: Payload> Mesh<M> {
         self.any_of(self.addressed, |peer| !peer.backlog.is_empty())
     }
 
-    /// Whether anything still has to be sent.
+    /// Whether anything still has to be sent, or to be taken by a core that is behind.
     pub fn has_outgoing(&self) -> bool {
-        self.any_of(self.addressed, PeerQueue::has_outgoing)
+        self.any_of(self.addressed, PeerQueue::has_outgoing) || self.crowded.is_some()
     }
 
     /// Announces that this core is about to sleep. Returns false if it must not, because there are messages.

@@ -6,6 +6,7 @@
 //! A command is encoded once, whoever reads it. The batch notes for each its database and its targets: a script can
 //! exclude some (`redis.set_repl`), and the replicas of the process do not see keys move between its cores.
 
+use bytes::Bytes;
 use resp::{Mark, Reply, ReplyHeader, Segment, parse_header, write_command};
 use smallvec::SmallVec;
 use store::DbIndex;
@@ -81,6 +82,8 @@ pub struct PropagationBatch {
     exported: usize,
     /// The commands are independent of one another and need no MULTI and EXEC.
     independent: bool,
+    /// The channels and messages that it has published; see `pubsub::posted`.
+    pub(super) messages: Vec<(Bytes, Bytes)>,
 }
 
 /// What is known of a command beside its bytes.
@@ -101,11 +104,11 @@ impl PropagationBatch {
         self.depth += 1;
     }
 
-    /// Ends a batch. Returns whether it was the outermost one and there are commands to deliver.
+    /// Ends a batch. Returns whether it was the outermost one and there is something to deliver.
     #[inline]
     pub fn end(&mut self) -> bool {
         self.depth -= 1;
-        self.has_commands() && self.depth == 0
+        (self.has_commands() || !self.messages.is_empty()) && self.depth == 0
     }
 
     /// Notes whether the commands to come are `unrelated` to one another. Those of an enclosing batch never are.

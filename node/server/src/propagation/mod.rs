@@ -35,6 +35,7 @@ use std::mem;
 
 use base::key_slot;
 use base::probe::{self, Mark};
+use bytes::Bytes;
 use commands::Args;
 use commands::table::CommandRef;
 use resp::Segment;
@@ -144,6 +145,12 @@ impl Propagation {
     /// Whether it has delivered commands since the last call.
     pub fn take_has_share(&mut self) -> bool {
         mem::take(&mut self.has_share)
+    }
+
+    /// The channels and messages that the open batch has published.
+    #[inline]
+    pub fn messages_mut(&mut self) -> &mut Vec<(Bytes, Bytes)> {
+        &mut self.batch.messages
     }
 
     /// Exchanges the open batch, so that commands can run beside a suspended script.

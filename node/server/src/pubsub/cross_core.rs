@@ -36,9 +36,8 @@ pub(super) fn publish(core: &mut Core, kind: Kind, channel: &[u8], message: &Byt
     receivers
 }
 
-/// One core's part of PUBLISH and SPUBLISH from an ingress client: sends the message to its own subscribers. Exactly
-/// one core also sends it to other nodes: for a shard channel the core that owns the slot, for a normal channel the
-/// core that received the command.
+/// One core's part of SPUBLISH from an ingress client: sends the message to its own subscribers. The core that owns the slot
+/// also sends it to other nodes.
 pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
     let receivers = publish_here(core, kind, channel, message, Audience::All);
     if kind == Kind::Shard && core.cluster.owner(key_slot(channel)) == Owner::Me {
@@ -48,7 +47,7 @@ pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message:
 }
 
 /// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
-pub fn publish_to_peers(core: &mut Core, kind: Kind, channel: &[u8], message: &[u8]) {
+fn publish_to_peers(core: &mut Core, kind: Kind, channel: &[u8], message: &[u8]) {
     publish_on_bus(&mut core.cluster, kind, channel, message);
     core.apply_cluster_effects();
     core.propagate_to_process(

@@ -2,8 +2,8 @@
 //!
 //! A subscription command replies with one push message per name, even if CLIENT REPLY has switched replies off.
 //!
-//! On the ingress port PUBSUB runs as a part on every core ([`Call::part`]), and PUBLISH on those that may have
-//! subscribers. `pubsub::cross_core` delivers messages to other cores and nodes.
+//! On the ingress port PUBSUB runs as a part on every core ([`Call::part`]), and so can
+//! SPUBLISH. `pubsub::cross_core` delivers messages to other cores and nodes.
 //!
 //! Source: the command pages; "Pub/Sub", section "Sharded Pub/Sub".
 
@@ -13,11 +13,13 @@ use commands::{CommandResult, Error};
 use crate::client::call::Call;
 use crate::core::Core;
 use crate::pubsub::interests::update_interests;
+use crate::pubsub::posted::deliver_earlier;
 use crate::pubsub::replies::confirm;
 use crate::pubsub::{Kind, cross_core, replies};
 
 /// SUBSCRIBE channel [channel ...], PSUBSCRIBE pattern [pattern ...], SSUBSCRIBE shardchannel [shardchannel ...]
 pub fn subscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandResult {
+    deliver_earlier(core);
     let (client, ingress) = (call.client.index(), call.client.is_ingress());
     for i in 1..call.args.len() {
         let name = call.args.to_bytes(i);
@@ -40,6 +42,7 @@ pub fn ssubscribe(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// UNSUBSCRIBE [channel ...], PUNSUBSCRIBE [pattern ...], SUNSUBSCRIBE [shardchannel ...]
 pub fn unsubscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandResult {
+    deliver_earlier(core);
     let client = call.client.index();
     let names: Vec<Bytes> = match call.args.len() {
         1 => (core.pubsub.of(client)).map_or_else(Vec::new, |s| s.names(kind).iter().cloned().collect()),

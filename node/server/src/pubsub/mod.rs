@@ -3,6 +3,7 @@
 //! - `subscriptions`: who has subscribed to what. `directory`: what the siblings see of that.
 //! - `deliver`: sends messages to the subscribers on this core.
 //! - `cross_core`: sends them to other cores and other nodes.
+//! - `posted`: those of a script or a transaction of the ingress.
 //! - `interests`: what each core wants to receive from its siblings.
 //! - `notify`: keyspace notifications.
 //! - `monitor`: MONITOR.
@@ -16,6 +17,7 @@ pub mod info;
 pub mod interests;
 pub mod monitor;
 mod notify;
+mod posted;
 mod replies;
 mod subscriptions;
 #[cfg(test)]
@@ -23,8 +25,7 @@ mod tests;
 
 pub use self::deliver::{end_shard_channels, publish_here};
 pub use self::notify::{names_fields, notify};
-pub use cross_core::{
-    on_published, publish_on_bus, publish_to_peers, publish_to_siblings, shard_changed, slots_released,
-};
+pub use cross_core::{on_published, publish_on_bus, publish_to_siblings, shard_changed, slots_released};
 pub use interests::{forget_subscriptions, on_interests};
+pub use posted::{deliver_posted, post, publish_in_batch};
 pub use subscriptions::{Kind, PubSub};

@@ -211,6 +211,15 @@ impl PubSub {
         self.patterns.iter().filter(move |(pattern, _)| glob::matches(pattern, channel, Case::Sensitive))
     }
 
+    /// How many would get a message to `channel`.
+    pub fn receivers(&self, channel: &[u8]) -> usize {
+        self.matching(channel)
+            .map(|(_, clients)| clients)
+            .chain(self.channels.get(channel))
+            .map(BTreeSet::len)
+            .sum()
+    }
+
     /// All names of this kind that have subscribers.
     pub fn names(&self, kind: Kind) -> Box<dyn Iterator<Item = &Bytes> + '_> {
         match kind {

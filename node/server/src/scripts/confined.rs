@@ -41,10 +41,10 @@ impl Scripting {
         }
     }
 
-    /// Compiles the body of an EVAL with keys, so that its first call is known like any other. Returns whether it is new.
+    /// Compiles the body of an EVAL, so that its first call is known like any other. Returns whether it is new.
     pub fn learn(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
         matches!(command.run, Run::Server(ServerCommand::Eval | ServerCommand::EvalRo))
-            && args.integer(2).is_ok_and(|keys| (1..=args.len() as i64 - 3).contains(&keys))
+            && args.integer(2).is_ok_and(|keys| (0..=args.len() as i64 - 3).contains(&keys))
             && !self.engine.is_running()
             && self.engine.script_of_body(args[1]).is_none()
             && self.engine.load_script(args[1], false).is_ok()
@@ -56,11 +56,14 @@ impl Scripting {
         let (summary, config) = (Summary::of(code.text()), &config.ringmaster);
         let expects_tag =
             config.ingress_parallel_scripts == ParallelScripts::Tagged && !code.has(Flags::ALLOW_CROSS_SLOT);
+        let [keys, argv] = keys_and_argv(args).unwrap_or_default();
+        let is_declared = |source: &Source| matches!(source, Source::Declared(_)) || source.is_message(argv);
         match code {
-            _ if !summary.stays_with_keys || args[2] == b"0" => ScriptKeys::Unknown,
+            // One without keys that runs for long keeps all cores busy, as it does a standalone server.
+            _ if !summary.stays_with_keys || keys.is_empty() && !summary.ends_soon => ScriptKeys::Unknown,
             Code::Script(_) if summary.is_confined() => ScriptKeys::Confined,
-            _ if summary.declares_keys => ScriptKeys::Declared,
-            _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, args) => {
+            _ if summary.keys.iter().all(|(source, _)| is_declared(source)) => ScriptKeys::Declared,
+            _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, keys, argv) => {
                 ScriptKeys::Tagged
             }
             _ => ScriptKeys::Unknown,
@@ -88,16 +91,19 @@ impl Scripting {
     }
 }
 
+/// KEYS and ARGV of a call; `None` if its number of keys is wrong.
+#[inline]
+fn keys_and_argv<'a>(args: &'a Args<'_>) -> Option<[&'a [&'a [u8]]; 2]> {
+    args[3..].split_at_checked(resp::parse_integer(args[2])?.try_into().ok()?).map(Into::into)
+}
+
 /// Whether all keys that a call or the text of its script names have one hash tag.
-fn has_one_tag(summary: &Summary, args: &Args<'_>) -> bool {
-    let count = resp::parse_integer(args[2]).and_then(|count| usize::try_from(count).ok());
-    let Some((keys @ [first, ..], rest)) = count.and_then(|count| args[3..].split_at_checked(count)) else {
-        return false;
-    };
+fn has_one_tag(summary: &Summary, keys: &[&[u8]], argv: &[&[u8]]) -> bool {
+    let Some(first) = keys.first() else { return false };
     let named = summary.keys.iter().filter_map(|(source, _)| match source {
         Source::Literal(key) => Some(&key[..]),
         // An empty argument stands for a key that this call does not need.
-        Source::Element(number) => rest.get(*number as usize - 1).copied().filter(|key| !key.is_empty()),
+        Source::Element(number) => argv.get(*number as usize - 1).copied().filter(|key| !key.is_empty()),
         _ => None,
     });
     let slot = key_slot(first);
@@ -117,7 +123,18 @@ mod tests {
             ("'DEL', unpack(KEYS)", true),
             ("'MSET', KEYS[1], 'a', KEYS[1], 'b'", true),
             ("'TIME'", true),
+            ("'ZUNIONSTORE', KEYS[1], 2, KEYS[1], KEYS[2], 'WEIGHTS', ARGV[1], 1", true),
+            ("'LMPOP', '1', KEYS[1], 'LEFT'", true),
+            ("'SINTERCARD', #KEYS, unpack(KEYS)", true),
+            ("'XREADGROUP', 'group', ARGV[1], ARGV[2], 'streams', KEYS[1], KEYS[2], '>', ARGV[3]", true),
+            ("'ZUNION', 2, KEYS[1], 'WITHSCORES'", false),
+            ("'ZUNION', ARGV[1], KEYS[1], 'WITHSCORES'", false),
+            ("'ZUNION', 2, KEYS[1], unpack(ARGV)", false),
+            ("'XREAD', ARGV[1], 'STREAMS', KEYS[1], 0", false),
+            ("'XREAD', 'STREAMS', KEYS[1], 'other', 0, 0", false),
+            ("'XREAD', 'STREAMS', KEYS[1], unpack(ARGV)", false),
             ("'GET', 'other'", false),
+            ("'GET', 1", false),
             ("'SET', unpack(ARGV)", false),
             ("'DEL', KEYS[1], unpack(ARGV)", false),
             ("'MSET', KEYS[1], 'a', 'other', 'b'", false),
@@ -139,6 +156,26 @@ mod tests {
                     .is_some()
             };
             assert_eq!((is_confined(b"1"), is_confined(b"2")), (expected, expected), "{body}");
+        }
+    }
+
+    #[test]
+    fn a_message_needs_no_key_unless_its_receivers_are_counted() {
+        let mut core = Core::for_test();
+        for (body, name, expected) in [
+            ("redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Declared),
+            ("redis.call(ARGV[1], KEYS[1], 'text')", "Publish", ScriptKeys::Declared),
+            ("redis.call(ARGV[1], 'other', 'text')", "SET", ScriptKeys::Unknown),
+            ("redis.call(ARGV[2], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
+            ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
+            ("return redis.call('publish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
+            ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
+        ] {
+            core.scripting.engine.load_script(body.as_bytes(), false).unwrap();
+            let words = ["EVAL", body, "1", "a", name].map(str::as_bytes);
+            let args = &Args::new(&words);
+            let keys = core.scripting.keys_of(core.env.config(), CommandRef::resolve(args).unwrap(), args);
+            assert_eq!(keys, expected, "{body}");
         }
     }
 }

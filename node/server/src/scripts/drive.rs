@@ -10,6 +10,7 @@ use scripting::{Answer, Call, Finished, LogLevel, Step};
 
 use crate::command::Obstacle;
 use crate::core::Core;
+use crate::pubsub;
 use crate::scripts::nested::{run_nested, script_may_run};
 use crate::scripts::running::Continuation;
 use crate::scripts::{RunningScript, ScriptKind, Scripting, SuspendedScript, end_reservation};
@@ -80,6 +81,8 @@ pub fn run_steps(core: &mut Core, mut step: Step, limit: TimeLimit) -> Result<Fi
             Step::Slice => Answer::Continue,
         };
         if limit.is_over() {
+            // It may never end.
+            pubsub::post(core);
             return Err(Continuation::Answer(answer));
         }
         step = core.scripting.engine.resume(answer);

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use base::probe::{self, Mark};
-use commands::table::{CommandRef, CrossCore, Run};
+use commands::table::{CommandRef, CrossCore, Run, ServerCommand};
 use commands::{Args, CommandResult};
 use runtime::log::warning;
 
@@ -37,6 +37,7 @@ pub fn end_reservation(core: &mut Core) {
 pub(super) fn follow_command(core: &mut Core, command: CommandRef, args: &Args<'_>) -> CommandResult {
     let Some(slot) = core.scripting.reserved_slot else { return Ok(()) };
     let stays = command.cross_core == CrossCore::Local
+        || matches!(command.run, Run::Server(ServerCommand::Publish)) && core.scripting.ignores_receivers()
         || matches!(command.run, Run::Data(_))
             && route::keys_of(&command, args) == KeySlots::In(slot)
             && !command.has_patterns(args);

@@ -236,6 +236,11 @@ impl Scripting {
         self.running.as_ref()
     }
 
+    /// Whether a script is running that never looks at the reply of PUBLISH.
+    pub fn ignores_receivers(&self) -> bool {
+        self.running().is_some_and(|running| running.ignores_receivers)
+    }
+
     /// The current script, to update what it has done.
     #[inline]
     fn running_mut(&mut self) -> Option<&mut RunningScript> {

@@ -17,6 +17,7 @@ use crate::definitions::may_lack_functions;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
+use crate::scripts::summary::Summary;
 use crate::scripts::{Caller, Reach, RunningScript, ScriptKind, Scripting};
 
 const NO_SCRIPT: Error = Error::new("NOSCRIPT No matching script. Please use EVAL.");
@@ -116,6 +117,8 @@ pub fn run_script(
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
     running.is_confined = is_on_slot && core.scripting.reserved_slot.is_none();
     running.is_cross_core = core.coordinator.is_open();
+    running.ignores_receivers =
+        caller.context.origin == Origin::Ingress && !Summary::of(code.text()).counts_receivers;
     let (keys, rest) = args[3..].split_at(keys);
     if meets_open_slots {
         running.routed_keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();

@@ -100,11 +100,12 @@ impl Reach {
                         self.add_key(key, !keys.contains(key), usage);
                     }
                 }
-                Source::Unknown if stays => {
+                _ if source.is_message(rest) => {}
+                Source::Unknown | Source::OfCommand(_) if stays => {
                     keys.iter().for_each(|key| self.add_key(key, true, usage));
                     self.is_assumed = true;
                 }
-                Source::Unknown | Source::All => {
+                Source::Unknown | Source::OfCommand(_) | Source::All => {
                     keys.iter().for_each(|key| self.add_key(key, false, usage));
                     self.add_any_slot(usage);
                 }

@@ -36,6 +36,8 @@ pub struct RunningScript {
     pub(super) is_confined: bool,
     /// Other requests have run in its middle; see `scripts::leave`.
     pub(super) is_interrupted: bool,
+    /// It never looks at the reply of PUBLISH.
+    pub(super) ignores_receivers: bool,
     /// It may not write.
     pub(super) is_read_only: bool,
     /// It may write while memory exceeds `maxmemory`.
@@ -76,6 +78,7 @@ impl RunningScript {
             is_cross_core: false,
             is_confined: false,
             is_interrupted: false,
+            ignores_receivers: false,
             is_read_only: is_read_only || has(Flags::NO_WRITES),
             allows_oom: has(Flags::ALLOW_OOM),
             allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Run, ServerCommand};
+use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Keyword, Run, ServerCommand};
 use scripting::{Argument, Outline, Text};
 
 /// Where a script gets the name of a key.
@@ -14,10 +14,19 @@ pub(super) enum Source {
     /// The element of ARGV with this number, from 1.
     Element(u32),
     Unknown,
+    /// That element of ARGV is the name of the command, whose reply is thrown away. It may be PUBLISH, which has no key.
+    OfCommand(u32),
     /// The command changes whole databases.
     All,
     /// A pattern of SORT.
     Pattern,
+}
+
+impl Source {
+    /// Whether it stands for PUBLISH in a call with this ARGV.
+    pub(super) fn is_message(&self, argv: &[&[u8]]) -> bool {
+        matches!(self, Source::OfCommand(number) if argv.get(*number as usize - 1).is_some_and(|name| is_publish(name)))
+    }
 }
 
 /// What a command does with a key.
@@ -38,37 +47,52 @@ impl Usage {
 }
 
 /// What holds for every call of a script.
+#[derive(Default)]
 pub(super) struct Summary {
     pub(super) keys: BTreeSet<(Source, Usage)>,
-    ends_soon: bool,
+    pub(super) ends_soon: bool,
     /// It names no command that needs more than its keys.
     pub(super) stays_with_keys: bool,
     /// All its keys are elements of KEYS.
-    pub(super) declares_keys: bool,
+    declares_keys: bool,
+    /// It may call PUBLISH, and may also use the reply, for which the cores of the subscribers must be held.
+    publishes: bool,
+    pub(super) counts_receivers: bool,
 }
 
 impl Summary {
     pub fn of(text: &Text) -> &Summary {
         text.summary(|outline| {
-            let unknown = || Outline { calls: vec![vec![Argument::Unknowns]], ends_soon: false };
-            let Outline { calls, ends_soon } = outline.unwrap_or_else(unknown);
-            let mut summary =
-                Summary { keys: BTreeSet::new(), ends_soon, stays_with_keys: true, declares_keys: false };
-            calls.iter().for_each(|call| summary.add(call));
+            let unknown =
+                || Outline { calls: vec![vec![Argument::Unknowns]], discarded: vec![], ends_soon: false };
+            let Outline { calls, discarded, ends_soon } = outline.unwrap_or_else(unknown);
+            let mut summary = Summary { ends_soon, stays_with_keys: true, ..Summary::default() };
+            for (at, call) in calls.iter().enumerate() {
+                summary.add(call, discarded.binary_search(&at).is_ok());
+            }
             summary.declares_keys =
                 summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
             summary
         })
     }
 
-    /// See `scripts::confined`.
+    /// See `scripts::confined`. The commands of a pipeline run side by side, which would reorder their messages.
     pub fn is_confined(&self) -> bool {
-        self.ends_soon && self.stays_with_keys && self.declares_keys
+        self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes
     }
 
-    fn add(&mut self, call: &[Argument<'_>]) {
-        let Some(Argument::Literal(name)) = call.first() else {
-            return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]);
+    fn add(&mut self, call: &[Argument<'_>], is_discarded: bool) {
+        if !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name)) {
+            self.publishes = true;
+            self.counts_receivers |= !is_discarded;
+        }
+        let name = match call.first() {
+            Some(Argument::Literal(name)) if is_discarded && is_publish(name) => return,
+            Some(Argument::Literal(name)) => name,
+            Some(Argument::Element(number)) if is_discarded => {
+                return self.keys.extend([(Source::OfCommand(*number), Usage::UNKNOWN)]);
+            }
+            _ => return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]),
         };
         let command = table::find_called(name);
         self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
@@ -106,12 +130,54 @@ fn stays_with_its_keys(command: CommandRef) -> bool {
     }
 }
 
+fn is_publish(name: &[u8]) -> bool {
+    table::find_called(name).is_some_and(|command| matches!(command.run, Run::Server(ServerCommand::Publish)))
+}
+
+/// The place of the argument after `keyword`, if the text shows all options up to that one.
+fn after_keyword(keyword: Keyword, call: &[Argument<'_>]) -> Option<usize> {
+    let mut at = keyword.from;
+    loop {
+        let Argument::Literal(word) = call.get(at)? else { return None };
+        let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+        if is(keyword.word) {
+            return Some(at + 1);
+        }
+        at += 1 + keyword.values.iter().find(|(name, _)| is(name)).map_or(0, |(_, count)| *count);
+    }
+}
+
+/// The first and the last place at which `spec` may find a key, and the distance between keys.
+fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)> {
+    let begin = match spec.begin {
+        Begin::Index(begin) => begin,
+        Begin::Rest(keyword) => after_keyword(keyword, call)?,
+        _ => return None,
+    };
+    let has_known_len = !matches!(call.last(), Some(Argument::Keys | Argument::Unknowns));
+    match spec.find {
+        Find::Range { step, limit: limit @ 2.., .. } if has_known_len => {
+            Some((begin, begin + (call.len().saturating_sub(begin) / limit).saturating_sub(1), step))
+        }
+        Find::Range { last, step, .. } => {
+            Some((begin, usize::try_from(last).map_or(usize::MAX, |last| begin + last), step))
+        }
+        Find::Count { count, first, step } => {
+            let number = match call.get(begin + count) {
+                Some(Argument::Integer(number)) => Some(*number),
+                Some(Argument::Literal(text)) => resp::parse_integer(text).and_then(|n| n.try_into().ok()),
+                _ => None,
+            };
+            let last = number.map_or(usize::MAX, |number| begin + first + number as usize * step - 1);
+            Some((begin + first, last, step))
+        }
+        Find::Unknown => None,
+    }
+}
+
 /// The arguments that `spec` may take for keys.
 fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
-    let (Begin::Index(first), Find::Range { last, step, .. }) = (spec.begin, spec.find) else {
-        return vec![Source::Unknown];
-    };
-    let end = usize::try_from(last).map_or(usize::MAX, |last| first + last);
+    let Some((first, end, step)) = places(spec, call) else { return vec![Source::Unknown] };
     let source = |(at, argument): (usize, &Argument<'_>)| match argument {
         _ if at > end => None,
         Argument::Keys => Some(Source::Declared(None)),
@@ -120,7 +186,7 @@ fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
         Argument::Key(number) => Some(Source::Declared(*number)),
         Argument::Literal(key) => Some(Source::Literal(key.to_vec())),
         Argument::Element(number) => Some(Source::Element(*number)),
-        Argument::Unknown => Some(Source::Unknown),
+        Argument::Integer(_) | Argument::Unknown => Some(Source::Unknown),
     };
     call.iter().enumerate().filter_map(source).collect()
 }

@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::gates::Tickets;
 use crate::propagation::batch::{AOF, CORE_REPLICAS};
-use crate::route;
+use crate::{pubsub, route};
 
 impl Core {
     /// Hands the commands of the batch to the targets of this core.
@@ -99,6 +99,7 @@ impl Core {
     pub fn deliver_batch(&mut self) {
         self.feed_targets();
         self.propagation.finish_batch();
+        pubsub::post(self);
     }
 
     /// Adds a command to the open batch, or sends it at once if there is none.

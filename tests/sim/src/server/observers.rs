@@ -262,10 +262,18 @@ async fn publish(
             world.history.borrow_mut().other_keys.extend([a.clone(), b.clone()]);
             let message = world.stamp().tick.to_string();
             let publish = format!("PUBLISH {channel} {message}");
-            let request = match dice.below(8) {
+            // Others can publish while a script is suspended.
+            let script = |key: &str| {
+                let once = format!("redis.call('INCR',{key})redis.call('PUBLISH',ARGV[1],ARGV[2])");
+                once.repeat(if world.setup.scripts_block() { 2 } else { 1 })
+            };
+            let request = match dice.below(12) {
                 0 => format!("EVAL redis.call(unpack(ARGV)) 0 {publish}"),
                 1 | 2 => format!("MULTI;{publish};INCR {a};INCR {b};{publish};EXEC"),
                 3 => format!("MULTI;{publish};MSETNX {a} 0 {b} 0;{publish};EXEC"),
+                4 | 5 => format!("EVAL {} 1 {a} {channel} {message}", script("KEYS[1]")),
+                6 => format!("EVAL {} 2 {a} {b} {channel} {message}", script("KEYS[2]")),
+                7 => format!("EVAL {} 1 {{{a}}} {channel} {message}", script("KEYS[1]:sub(2,-2)")),
                 _ => publish,
             };
             lines.extend(request.split(';').map(str::to_owned));

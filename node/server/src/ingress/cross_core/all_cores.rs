@@ -1,7 +1,7 @@
 //! Commands of a cross-core transaction that run on all cores: those on whole databases, and those about the server.
 
 use commands::table::{self, CommandRef, Merge, ServerCommand};
-use commands::{Args, CommandResult};
+use commands::{Args, CommandResult, Origin};
 use resp::Reply;
 
 use crate::admin::report::{CoreReport, ReportRequest};
@@ -75,6 +75,13 @@ pub fn run_server_command(
     let coordinator = &core.coordinator;
     let reaches_siblings =
         coordinator.is_open() && coordinator.has_lock() && !command.has_rule(table::LOCAL_IN_TRANSACTION);
+    if kind == ServerCommand::Publish
+        && (reaches_siblings || context.origin == Origin::Ingress && core.env.process().core_count() > 1)
+    {
+        let receivers = pubsub::publish_in_batch(core, args);
+        client.reply_mut().integer(receivers as i64);
+        return Ok(());
+    }
     let merge = match reaches_siblings.then(|| plan_of(&core.env, command, args)).flatten() {
         None | Some(Plan::EachSlot) => {
             return run_call(
@@ -87,7 +94,7 @@ pub fn run_server_command(
         // Only the part of the slot's owner succeeds.
         Some(Plan::SlotOwner(_)) => ReplyMerge::FirstSuccess,
     };
-    run_parts(core, client, kind, Request { command, words: args, proto: client.proto(), context }, merge);
+    run_parts(core, client, Request { command, words: args, proto: client.proto(), context }, merge);
     Ok(())
 }
 
@@ -110,22 +117,12 @@ fn report_of_all_cores(
 }
 
 /// Runs a part of a server command on each core, and merges the replies.
-fn run_parts(
-    core: &mut Core,
-    client: &mut Client,
-    kind: ServerCommand,
-    request: Request<'_>,
-    merge: ReplyMerge,
-) {
+fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: ReplyMerge) {
     let Request { command, words, proto, context } = request;
     let run = |core: &mut Core, client: &mut Client| {
         run_server_part(core, client, command, &Args::new(words), (context.session, 0))
     };
     let (own, mut cores) = (core.env.index(), core.claimed_cores());
-    if kind == ServerCommand::Publish {
-        let subscribers = Cores::from_iter(core.shared.subscribers(words[1]));
-        cores.retain(|core| *core == own || subscribers.contains(core));
-    }
     let mut merged = None;
     let mut whole = PartialReply::new(merge, cores.len());
     if command.has_rule(table::SNAPSHOT) {
@@ -146,8 +143,4 @@ fn run_parts(
     client.reply_mut().append(
         &parts.into_iter().find_map(|part| whole.add(&part.open(), proto)).or(merged).unwrap_or_default(),
     );
-    // Each core has delivered the message to its own subscribers. Other processes must receive it only once.
-    if kind == ServerCommand::Publish {
-        pubsub::publish_to_peers(core, pubsub::Kind::Channel, words[1], words[2]);
-    }
 }

@@ -14,6 +14,7 @@ use crate::ingress::cross_core::serves_settled;
 use crate::ingress::forwarded::run_commands;
 use crate::ingress::queued::transaction::run_piece;
 use crate::mesh::gates::{Admits, Promise};
+use crate::pubsub;
 
 /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
 fn can_run(core: &Core) -> Admits {
@@ -108,7 +109,9 @@ pub fn run_pieces(core: &mut Core, count: u64) {
     let interrupted = core.telemetry.begin_request(0);
     core.telemetry.timer().stop();
     // Evictions are no part of a transaction.
-    make_room(core);
+    if !core.propagation.in_batch() {
+        make_room(core);
+    }
     while let Some(mut piece) = core.mesh.gates_mut().next_piece(count) {
         probe::require(|| can_run(core) >= piece.needs, "a gate keeps its promise");
         if piece.tickets.aof.is_some() || piece.tickets.stream.is_some() {
@@ -116,6 +119,8 @@ pub fn run_pieces(core: &mut Core, count: u64) {
         }
         if let Some((session, reply_seq)) = piece.reply_to {
             run_piece(core, &mut piece, session, reply_seq, &mut reply);
+        } else if piece.is_posted() {
+            pubsub::deliver_posted(core, &piece.frames);
         } else {
             base::prefetch::bytes(&piece.frames);
             run_commands(core, &piece.frames, true);
