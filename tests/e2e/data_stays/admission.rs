@@ -162,6 +162,8 @@ fn a_transaction_can_read_and_delete_while_the_memory_is_full() {
     let mut client = server.client_on(0);
     expect(&mut client, "MSET a 1 b 2 {b}2 3;CONFIG SET maxmemory 1", "+OK");
     expect(&mut client, "MULTI;DEL a;SET b 4;EXEC", "-EXECABORT");
+    let growing = r#"MULTI;DEL b;EVAL "redis.call('SET', KEYS[1], 4)" 1 b;EXEC"#;
+    [&mut client, &mut server.core(0)].into_iter().for_each(|client| expect(client, growing, "-EXECABORT"));
     expect(&mut client, "MULTI;GET a;DEL a b;EXEC", "*[1, :2]");
     expect(&mut server.core(0), "MULTI;GET {b}2;DEL {b}2;EXEC", "*[3, :1]");
 }

@@ -35,7 +35,7 @@ use commands::{Args, CommandResult, table};
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::transaction::{Queued, exec_abort_for};
-use crate::command::{Demand, Obstacle};
+use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::handlers::client::apply_missed_kills;
 use crate::core::Core;
 use crate::definitions::indexes;
@@ -279,6 +279,13 @@ impl Core {
         match admitted {
             Err(Obstacle::State(error) | Obstacle::Route(error)) => {
                 return self.telemetry.reject_command(command, error);
+            }
+            // Beside a write, nothing could refuse the commands of a script that declares no flags.
+            _ if self.eviction.is_out_of_memory()
+                && command.is_script()
+                && flags & table::MAY_REPLICATE != 0 =>
+            {
+                return self.telemetry.reject_command(command, OUT_OF_MEMORY);
             }
             // It is EXEC that waits.
             Ok(()) | Err(Obstacle::Later) => {}
