@@ -103,6 +103,19 @@ fn a_subscription_gets_only_the_messages_between_its_beginning_and_its_end() {
 }
 
 #[test]
+fn a_subscriber_gets_the_messages_of_its_own_script_before_the_next_reply() {
+    let server = Server::start(4, &TAGGED);
+    for (core, key) in [(0, "KEYS[1]"), (3, "KEYS[1]"), (0, "KEYS[1] .. ''"), (3, "KEYS[1] .. ''")] {
+        let mut client = server.client_on(core);
+        let sha = client.call(&["SCRIPT", "LOAD", &counting(key)]).text();
+        expect(&mut client, "HELLO 3;SUBSCRIBE news", "");
+        send(&mut client, &format!("EVALSHA {sha} 1 {{a}} PUBLISH;ECHO end"));
+        let replies = [(); 4].map(|()| next(&mut client));
+        assert_eq!(replies[3], "end", "{replies:?}");
+    }
+}
+
+#[test]
 fn scripts_wait_while_a_stuck_core_is_far_behind_with_their_messages() {
     let server = Server::start(2, &["--busy-reply-threshold", "0"]);
     let (mut subscriber, mut slow, mut client) = (server.client_on(1), server.core(1), server.client_on(0));

@@ -65,9 +65,9 @@ pub fn choose_path(
         probe::mark(Mark::PipelineWaitsForSiblings);
         return None;
     }
-    // The messages that an earlier request has posted may still be at the gate.
-    let has_earlier =
-        client.has_reply_queue() || command.has(table::PUBSUB) && core.mesh.gates().has_pieces();
+    // The messages of its earlier scripts must arrive first, and may still be at the gate.
+    let minds_messages = command.has(table::PUBSUB) || client.is_subscriber();
+    let has_earlier = client.has_reply_queue() || minds_messages && core.mesh.gates().has_pieces();
     if !has_earlier || client.in_multi() && command.cross_core != CrossCore::Exec {
         return Some(path);
     }
@@ -87,7 +87,7 @@ pub fn choose_path(
         if earlier == slot && !core.env.process().any_core_holds_writes()
             || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
     let may_go = match path {
-        _ if command.cross_core == CrossCore::Exec || command.has(table::PUBSUB) => false,
+        _ if command.cross_core == CrossCore::Exec || minds_messages => false,
         Path::AnyCore => false,
         _ => keys == KeySlots::None || is_on_same_way,
     };

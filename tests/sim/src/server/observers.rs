@@ -257,7 +257,8 @@ async fn publish(
     for round in 0..ROUNDS {
         kernel::sleep((start + length * round / ROUNDS).saturating_sub(kernel::now())).await;
         let (mut lines, mut requests) = (Vec::new(), Vec::new());
-        for _ in 0..dice.between(1, 3) {
+        let count = dice.between(1, 3);
+        for _ in 0..count {
             let [a, b] = [(); 2].map(|()| format!("published:{}", dice.below(8)));
             world.history.borrow_mut().other_keys.extend([a.clone(), b.clone()]);
             let message = world.stamp().tick.to_string();
@@ -271,6 +272,8 @@ async fn publish(
                 0 => format!("EVAL redis.call(unpack(ARGV)) 0 {publish}"),
                 1 | 2 => format!("MULTI;{publish};INCR {a};INCR {b};{publish};EXEC"),
                 3 => format!("MULTI;{publish};MSETNX {a} 0 {b} 0;{publish};EXEC"),
+                // The manual allows these to overtake each other.
+                _ if world.setup.has_parallel_scripts && count > 1 => publish,
                 4 | 5 => format!("EVAL {} 1 {a} {channel} {message}", script("KEYS[1]")),
                 6 => format!("EVAL {} 2 {a} {b} {channel} {message}", script("KEYS[2]")),
                 7 => format!("EVAL {} 1 {{{a}}} {channel} {message}", script("KEYS[1]:sub(2,-2)")),
