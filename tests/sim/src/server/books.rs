@@ -352,7 +352,11 @@ impl Books {
             let Source::Follower { machine, latest } = reading.source else { continue };
             let shown: BTreeSet<usize> = reading.shown().collect();
             for write in &mut self.writes {
-                if write.is_applied_before(latest) || shown.contains(&write.number) {
+                // A script that has left its hash tag may reach a follower in two parts.
+                let is_whole = || reading.sides.iter().flatten().all(|found| found.contains(&write.number));
+                if write.is_applied_before(latest)
+                    || shown.contains(&write.number) && (!write.hides_keys || is_whole())
+                {
                     write.reached[machine].get_or_insert(now);
                 }
             }
