@@ -18,6 +18,8 @@ pub struct Directory {
     pub homes: Vec<Home>,
     /// What the last process has not finished.
     pub unfinished: Option<Operation>,
+    /// There is a [`DataFiles::promotion_mark`].
+    pub was_promoted: bool,
     /// The AOF that an unfinished import reads.
     pub imported: Option<Log>,
     /// The manifest of the RDB files, or what is wrong with it.
@@ -107,6 +109,7 @@ impl Directory {
         Ok(Directory {
             homes,
             unfinished,
+            was_promoted: first.promotion_mark().exists(),
             imported,
             last_save: manifest::read_beside(&first.dump),
             boot: boot_id(),

@@ -65,6 +65,11 @@ impl DataFiles {
         self.aof_folder.with_added_extension("before-sync")
     }
 
+    /// Exists in the first core while a promoted replica has no complete AOF.
+    pub fn promotion_mark(&self) -> PathBuf {
+        self.aof_folder.with_added_extension("promoted")
+    }
+
     /// The file that names an [`Operation`], and the empty files that version 0.2 had for each.
     fn marks(&self) -> [(PathBuf, Option<Operation>); 3] {
         [

@@ -9,6 +9,7 @@
 //! | A save | Temporary files that no manifest names | Deletes them |
 //! | The end of a save | The new manifest, and files that lack their names | Renames them |
 //! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs. If they are incomplete, to a later save. |
+//! | The same, after REPLICAOF NO ONE | Also the mark of a promotion | Refuses to be a master with the older data |
 //! | An import | [`Operation::Import`] | Imports again |
 
 use std::path::PathBuf;
@@ -92,6 +93,11 @@ pub enum Source {
 pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let (homes, appendonly) = (&directory.homes, config.persistence.appendonly);
     let mut plan = Plan { imports: directory.unfinished == Some(Operation::Import), ..Plan::default() };
+    let overwrites_replicas = config.master_address().is_none() && !config.is_replicated();
+    let is_strict = config.ringmaster.load_mismatched_files == MismatchedFiles::No;
+    if directory.was_promoted && appendonly && overwrites_replicas && is_strict {
+        return Err(refusal::promoted_early(&homes[0].files));
+    }
     if let Some(log) = &directory.imported {
         plan.import_cut = log.cut(config)?;
     }
@@ -134,6 +140,7 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
         plan.add(core, drops_aofs && home.aof().is_some(), Step::SetAofAside);
     }
     plan.add(0, goes_back, Step::EndGoingBack);
+    plan.add(0, directory.was_promoted, Step::Remove(homes[0].files.promotion_mark()));
     let needs_save =
         plan.sources.iter().zip(needed).any(|(source, is_needed)| is_needed && *source != Source::Aof);
     if homes.len() > 1 && needs_save && config.ringmaster.load_mismatched_files != MismatchedFiles::AsIs {

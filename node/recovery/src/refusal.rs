@@ -197,6 +197,15 @@ pub(crate) fn lost_note(files: &DataFiles, first: &DataFiles) -> Refusal {
     ))
 }
 
+pub(crate) fn promoted_early(first: &DataFiles) -> Refusal {
+    Refusal::from(format!(
+        "This server was promoted before its AOF was complete ({}). As a primary, it would replace the data of its replicas \
+         with older data. Promote one of them, and start this server with replicaof. To start with the older data, set \
+         load-mismatched-files to rewind.",
+        first.promotion_mark().display()
+    ))
+}
+
 pub(crate) fn no_previous_aof(files: &DataFiles) -> Refusal {
     Refusal::from(format!(
         "The core in {} has no AOF, and its snapshot may be older than the AOFs of the others. Put its AOF back. Or set \

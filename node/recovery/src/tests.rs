@@ -135,8 +135,14 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
 fn outcome(settings: &str, homes: &[&str]) -> Result<String, String> {
     let mut config = Config::default();
     let homes = (0..).zip(homes).map(|(core, text)| home(&config, core, text)).collect();
-    let mut directory =
-        Directory { homes, unfinished: None, imported: None, last_save: Ok(Vec::new()), boot: 0 };
+    let mut directory = Directory {
+        homes,
+        unfinished: None,
+        was_promoted: false,
+        imported: None,
+        last_save: Ok(Vec::new()),
+        boot: 0,
+    };
     for (word, save) in words(settings) {
         let entry = |core| Entry { stamp: holding(save, core).stamp, slots: Slot::all().take(1).collect() };
         match word {

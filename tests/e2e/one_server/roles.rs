@@ -292,3 +292,33 @@ fn a_script_on_one_core_does_not_flush_a_part_of_the_process() {
     }
     expect(&mut client, &format!("{script} 0;DBSIZE"), ":0");
 }
+
+#[test]
+fn a_replica_that_is_promoted_before_it_has_an_aof_does_not_return_as_a_master_with_older_data() {
+    let master = Server::start(2, &[]);
+    expect(&mut master.client(), "DEBUG POPULATE 1000", "+OK");
+    for (cores, completes) in [(1, false), (2, false), (1, true), (2, true)] {
+        let mut server = Server::start(cores, &["--appendonly", "yes"]);
+        let mut client = server.client();
+        expect(&mut client, "CONFIG SET rdb-key-save-delay 100000", "+OK");
+        expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
+        wait_until("the link is up", || client.info("master_link_status") == "up");
+        expect(&mut client, "REPLICAOF NO ONE;SET new 1", "+OK");
+        if completes {
+            expect(
+                &mut client,
+                "CONFIG SET appendonly no rdb-key-save-delay 0;CONFIG SET appendonly yes",
+                "+OK",
+            );
+            let fields = ["aof_rewrite_scheduled", "aof_rewrite_in_progress"];
+            wait_until("it has an AOF", || fields.iter().all(|field| client.info(field) == "0"));
+        }
+        server.process.kill();
+        if let Err(log) = server.process.restart(&[]) {
+            assert!(!completes && log.contains("promoted before its AOF was complete"), "{log}");
+            server.process.restart(&["--replicaof", "127.0.0.1", &master.ingress.to_string()]).unwrap();
+        }
+        let size = Value::Integer(1000 + i64::from(completes));
+        wait_until("it has all keys", || server.client().line("DBSIZE") == size);
+    }
+}

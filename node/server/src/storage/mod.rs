@@ -38,6 +38,7 @@ pub use startup::load_data;
 pub use streams::read_whole;
 
 pub use self::aof::barrier::secure_aofs;
+pub use self::aof::replacement::note_promotion;
 pub use self::aof::resume::{record_applied, renew_offset, restore_position};
 pub use self::aof::rewrite::{begin_due_aof_rewrite, replace_aofs, restart_aof, retry_aof, set_aof_enabled};
 pub use self::aof::{Aof, State as AofState};

@@ -53,6 +53,8 @@ pub struct Machine {
     pub demands_replicas: Cell<bool>,
     pub refuses_since: Cell<Option<Stamp>>,
     restart: Cell<Option<Restart>>,
+    /// The operator wants the next start to take older files.
+    rewinds: Cell<bool>,
 }
 
 impl Machine {
@@ -78,6 +80,7 @@ impl Machine {
             demands_replicas: Cell::new(false),
             refuses_since: Cell::new(None),
             restart: Cell::new(None),
+            rewinds: Cell::new(false),
         }
     }
 
@@ -112,6 +115,9 @@ impl Machine {
         });
         let mut arguments = setup.arguments(self.index, cores, appendonly, self.follows.get());
         arguments.extend(["--dir", self.dir.get()].map(str::to_owned));
+        if self.rewinds.take() {
+            arguments.extend(["--load-mismatched-files", "rewind"].map(str::to_owned));
+        }
         let process = self.host.start(arguments);
         self.process.set(Some(process));
         self.refuses_since.set(None);
@@ -137,6 +143,16 @@ impl Machine {
             if code == Some(1) && self.cores.get() < most_cores && process.log().iter().any(is_refused) {
                 kernel::count("a start with fewer cores is refused");
                 self.cores.set(most_cores);
+                continue;
+            }
+            // Only now, having been told, does the operator give up what the files lack.
+            if code == Some(1) && process.log().iter().any(|line| line.contains("promoted before its AOF")) {
+                kernel::count("the start of a replica that was promoted too early is refused");
+                let ends = &mut world.history.borrow_mut().ends;
+                let last = ends.iter_mut().rfind(|end| end.machine == self.index).expect("it has run before");
+                assert_ne!(last.how, Ending::Shutdown, "a shutdown must complete the AOF");
+                last.files.aof = Aof::Starting;
+                self.rewinds.set(true);
                 continue;
             }
             if code == Some(1) && process.log().iter().any(|line| line.contains("Bad file format")) {

@@ -30,7 +30,7 @@ use runtime::log::notice;
 
 use crate::core::Core;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
-use crate::{blocking, replication};
+use crate::{blocking, replication, storage};
 
 /// How long to wait for a core that takes no writes now.
 const RETRY: Duration = Duration::from_millis(10);
@@ -65,7 +65,10 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
     }
     match &address {
         Some((name, port)) => notice!("REPLICAOF {name}:{port} enabled"),
-        None => notice!("PRIMARY MODE enabled"),
+        None => {
+            storage::note_promotion(core);
+            notice!("PRIMARY MODE enabled");
+        }
     }
     switch_master(core, address);
     Ok(())

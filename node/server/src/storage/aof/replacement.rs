@@ -13,6 +13,7 @@ use recovery::{DataFiles, Operation, TEMPORARY, entries, name_of};
 use runtime::executor;
 use runtime::log::warning;
 
+use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::folders::folder;
 use crate::storage::folders::unread::set_aside;
@@ -115,6 +116,26 @@ impl Replacement {
         }
         state.stages[core] = Stage::Complete;
         Ok(())
+    }
+}
+
+/// Call this while all cores are held, when a replica becomes a master. A start would go back to the files from before its last
+/// full synchronization, and its replicas would follow it there.
+pub fn note_promotion(core: &mut Core) {
+    let is_exposed = |core: &mut Core| core.env.config().persistence.appendonly && !core.aof.is_in_force();
+    if core.on_cores(&core.all_cores(), is_exposed).contains(&true)
+        && let Err(e) = durable::write_atomically(&all_files(&core.env)[0].promotion_mark(), b"")
+    {
+        warning!("Failed to note that the AOF is incomplete: {}", reason(&e));
+    }
+}
+
+/// Takes back [`note_promotion`], because all cores have their AOFs.
+pub(super) fn forget_promotion(env: &Env) -> io::Result<()> {
+    let mark = all_files(env)[0].promotion_mark();
+    match fs::remove_file(&mark) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.and_then(|()| durable::sync_folder_of(&mark)),
     }
 }
 

@@ -27,7 +27,7 @@ use runtime::log::{notice, warning};
 use crate::keyspace::snapshots::SnapshotId;
 use crate::process::env::Env;
 use crate::storage::aof::links::Links;
-use crate::storage::aof::replacement::all_files;
+use crate::storage::aof::replacement::{all_files, forget_promotion};
 use crate::storage::aof::writer::Writer;
 use crate::storage::aof::{Aof, State};
 
@@ -289,6 +289,11 @@ impl Aof {
         if self.state == State::WaitingForBase {
             self.state = State::On;
             self.folder.clear_outdated();
+        }
+        if self.is_in_force()
+            && let Err(e) = forget_promotion(env)
+        {
+            warning!("Failed to note that the AOF is complete: {}", config::reason(&e));
         }
         if let Some(writer) = &mut self.writer {
             writer.note_rewrite();
