@@ -27,7 +27,9 @@ impl Pair {
     }
 
     fn wait_until_up(&self) {
-        wait_until("both cores serve", || self.ask("EXISTS a b").starts_with(':'));
+        // After a slot migration, one core may have both keys.
+        let has_loaded = |core| self.core(core).info("loading") == "0";
+        wait_until("both cores serve", || self.ask("EXISTS a b").starts_with(':') && (0..2).all(has_loaded));
     }
 
     /// The reply of the ingress, without quotes.
