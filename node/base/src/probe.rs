@@ -81,6 +81,10 @@ marks! {
     GateRefusesTransaction,
     /// A gate does not admit a pipeline, which goes on with a single command.
     GateRefusesPipeline,
+    /// A core logs the commands of pipelines as its share of a ticket.
+    PipelineIsTied,
+    /// A request waits until the earlier writes of its client are settled.
+    RequestAwaitsLogs,
     /// A coordinator gives up waiting for a busy core.
     CoreIsTooLateToBeHeld,
     /// A script that began without the lock needs a key outside its slot.

@@ -87,7 +87,10 @@ impl<T> Merge<T> {
             let has_come = |other: &u16| first(*other).is_some_and(|other| other.rank() == record.rank());
             match &record.tie {
                 Tie::None => return Some(SmallVec::from_slice(&[core])),
-                Tie::With(ticket) if ticket.cores.iter().all(has_come) => return Some(ticket.cores.clone()),
+                // Cores are woken in ascending order, so a missing one is most likely at the end.
+                Tie::With(ticket) if ticket.cores.iter().rev().all(has_come) => {
+                    return Some(ticket.cores.clone());
+                }
                 Tie::With(_) | Tie::After(_) => {}
             }
         }

@@ -8,6 +8,7 @@ mod databases;
 mod health;
 mod import;
 mod introspection;
+mod log_order;
 mod migrate;
 mod moved_memory;
 mod open_slots;

@@ -18,7 +18,7 @@ impl Stream {
         Stream(link)
     }
 
-    fn command(&mut self) -> String {
+    pub(super) fn command(&mut self) -> String {
         let command = self.0.read().expect("the stream goes on");
         Vec::from_iter(command.items().iter().map(|word| word.text().to_lowercase())).join(" ")
     }

@@ -30,10 +30,17 @@ impl CoreSet {
     }
 }
 
+impl Extend<u16> for CoreSet {
+    #[inline]
+    fn extend<I: IntoIterator<Item = u16>>(&mut self, cores: I) {
+        cores.into_iter().for_each(|core| self.0[usize::from(core / 64)] |= 1 << (core % 64));
+    }
+}
+
 impl FromIterator<u16> for CoreSet {
     fn from_iter<I: IntoIterator<Item = u16>>(cores: I) -> CoreSet {
         let mut set = CoreSet::default();
-        cores.into_iter().for_each(|core| set.0[usize::from(core / 64)] |= 1 << (core % 64));
+        set.extend(cores);
         set
     }
 }

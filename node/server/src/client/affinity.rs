@@ -132,6 +132,7 @@ impl Client {
         self.may_run()
             && self.is_open()
             && self.is_answered()
+            && !(self.awaits_logs() || self.was_muted && self.last_writer() == Some(self.session().core))
             && !(self.is_sending() || self.transaction.is_some())
             && self.input.as_ref().is_none_or(|input| input.as_received().is_some())
             && !(self.affinity.is_pinned || self.endpoint.tls || self.has_used(table::PUBSUB | table::ADMIN))

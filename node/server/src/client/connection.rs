@@ -16,6 +16,7 @@ use crate::client::affinity::Affinity;
 use crate::client::endpoint::Endpoint;
 use crate::client::exec_context::ExecContext;
 use crate::client::input::Input;
+use crate::client::last_write::LastWrite;
 use crate::client::options::Options;
 use crate::client::output::{HeldOutput, PendingSend};
 use crate::client::permissions::Login;
@@ -84,6 +85,9 @@ pub struct Client {
     /// See [`Client::note_settled`].
     pub(super) settled_len: usize,
     pub(super) has_more_requests: bool,
+    pub(super) last_write: LastWrite,
+    /// A request has got no reply (CLIENT REPLY), so its replies do not tell how far its writes are settled.
+    pub(super) was_muted: bool,
     /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
     /// Its part of the memory that `maxmemory-clients` limits.
@@ -126,6 +130,8 @@ impl Client {
             sent_ahead: 0,
             settled_len: 0,
             has_more_requests: false,
+            last_write: LastWrite::Settled,
+            was_muted: false,
             soft_limit_ms: 0,
             counted_bytes: 0,
             input: None,

@@ -3,7 +3,7 @@
 //! One connection is a [`Client`]:
 //!
 //! - `connection`: the client itself, its role and how it closes.
-//! - `endpoint`, `options`, `activity`, `wait`, `transaction`: the parts of its state.
+//! - `endpoint`, `options`, `activity`, `wait`, `transaction`, `last_write`: the parts of its state.
 //! - `input`: received bytes of incomplete or waiting requests.
 //! - `reply_queue`, `replies`, `gather`, `assembly`, `pending_report`: replies that other cores have yet to send.
 //! - `output`: replies on their way to the socket.
@@ -35,6 +35,7 @@ pub mod gather;
 pub mod handlers;
 pub mod held_replies;
 pub mod input;
+mod last_write;
 pub mod limits;
 mod options;
 mod output;

@@ -128,6 +128,7 @@ impl Client {
     /// Ends a request for CLIENT REPLY SKIP. A blocked command ends with its wait.
     #[inline]
     pub fn advance_reply_mode(&mut self) {
+        self.was_muted |= self.is_muted();
         self.options.reply_mode = match self.options.reply_mode {
             ReplyMode::SkipNext => ReplyMode::Skip,
             ReplyMode::Skip if !self.is_blocked() => ReplyMode::On,

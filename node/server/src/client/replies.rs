@@ -67,7 +67,12 @@ impl Client {
         self.reply_queue.is_some()
     }
 
-    /// Where the requests of those replies are.
+    /// Whether all replies before the position `reply_seq` have come.
+    pub fn has_replies_before(&self, reply_seq: u32) -> bool {
+        self.reply_queue.as_ref().is_none_or(|queue| queue.first_seq == reply_seq)
+    }
+
+    /// Where the requests of the missing replies are.
     #[inline]
     pub fn ahead(&self) -> Ahead {
         self.reply_queue.as_ref().map_or(Ahead::Ordered, |queue| queue.ahead)
@@ -149,7 +154,7 @@ impl Client {
             self.reply.swap_contents(&mut queue.ready);
             queue
         });
-        if !matches!(entry, ReplyEntry::Commit(_) | ReplyEntry::Pieces(_)) {
+        if !matches!(entry, ReplyEntry::Commit(0) | ReplyEntry::Pieces(_)) {
             queue.ahead = Ahead::Unordered;
         }
         queue.push(entry, &self.reply, is_muted)

@@ -85,7 +85,7 @@ pub struct ReplyQueue {
     pub(super) ready: Reply,
     pub(super) ahead: Ahead,
     /// The sequence number of the oldest entry.
-    first_seq: u32,
+    pub(super) first_seq: u32,
     /// The entries, oldest first.
     entries: VecDeque<ReplyEntry>,
     /// The client's buffer up to here was moved to `ready`.

@@ -151,6 +151,7 @@ impl EventLoop {
         search::end_iteration(core);
         // Before the replies: a client that knows of a change must find it on every core.
         core.publish_obstacles();
+        ingress::resume_settled(core);
         ingress::send_deferred(core);
         self.flusher.flush(core, &mut self.ring, start, !has_events && !has_messages);
         core.stop_awaiting_shares();
@@ -178,13 +179,11 @@ impl EventLoop {
             let pieces = core.mesh.gates().begun();
             replication::confirm_writes(core);
             replication::push_stream(core);
-            if core.propagation.journal_mut().hold_replies(
+            core.propagation.journal_mut().hold_replies(
                 &core.env,
                 &core.shared.journals,
                 &mut core.held_replies,
-            ) {
-                core.ingress.resume_behind_journal(&mut core.clients);
-            }
+            );
             core.node.commit_nodes_conf(&mut self.ring, &mut core.held_replies);
             let offset = core.replication.offset();
             if commit_aof(core, &mut self.ring, offset) {

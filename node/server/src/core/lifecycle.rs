@@ -92,7 +92,6 @@ impl Core {
         let held = &self.held_replies;
         if held.waits_for_shares()
             && held.is_empty()
-            && !self.ingress.awaits_journal()
             && !self.replication.awaits_logs()
             && !self.shared.shutdown.is_requested()
         {

@@ -145,7 +145,7 @@ impl Core {
                 return Ok(());
             }
         }
-        let path = if path == Path::AnyCore {
+        let mut path = if path == Path::AnyCore {
             ingress::review_path(self, client, command, args, keys)
         } else {
             path
@@ -175,13 +175,19 @@ impl Core {
             Err(Obstacle::State(error)) if indexes::is_left_to_masters(&self.cluster, command, &error) => {}
             Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
-        match place {
-            Place::Here(Some(_)) if client.is_ingress() => {
-                count_way(&mut self.telemetry, client, self.env.index())
-            }
-            Place::Sibling { core, .. } => count_way(&mut self.telemetry, client, core),
-            Place::AnyCore => ingress::vote(self, client, command, args, keys),
-            Place::Here(_) => {}
+        let owner = match place {
+            Place::Here(Some(_)) if client.is_ingress() => Some(self.env.index()),
+            Place::Sibling { core, .. } => Some(core),
+            _ => None,
+        };
+        if let Some(owner) = owner {
+            let Some(ordered) = ingress::order_command(self, client, command, path, owner) else {
+                return Ok(());
+            };
+            path = ordered;
+            count_way(&mut self.telemetry, client, owner);
+        } else if path == Path::AnyCore {
+            ingress::vote(self, client, command, args, keys);
         }
         match (place, command.run) {
             (Place::Here(Some(slot)), _) if path == Path::Outbox => {
@@ -210,7 +216,7 @@ impl Core {
     ) -> CommandResult {
         // WAIT must know where the writes of its client are in the stream.
         if command.has_rule(table::AFTER_EARLIER) && client.has_unconfirmed_replies() && self.journal_lags() {
-            self.ingress.await_journal(client);
+            self.ingress.await_logs(client);
             return Ok(());
         }
         if self.searches.holds_back(command, || self.env.bus_now()) {

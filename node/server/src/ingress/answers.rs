@@ -17,13 +17,19 @@ use crate::tracking;
 
 impl Ingress {
     fn answer_own(&mut self, clients: &mut Clients, session: SessionId, reply_seq: u32, reply: &Reply) {
+        // A write that has followed its slot back is in the logs of this core.
+        if let Some(client) =
+            clients.of_mut(session).filter(|one| one.awaits_commands() && one.last_writer().is_some())
+        {
+            client.note_writer(session.core);
+        }
         let is_running = clients.of(session).is_none() && clients.is_current(session);
         if let Some(resp) = reply.as_plain().filter(|_| !is_running) {
             return self.store_replies(clients, session, (reply_seq, resp), None);
         }
         let mut copy = Reply::new(reply.proto);
         copy.append(reply);
-        self.outbox.note_reply(session, reply_seq);
+        self.backlogs.note_progress(session, Some(reply_seq));
         self.own_replies.push((session, reply_seq, copy));
         self.deliver_own_replies(clients, session);
     }
@@ -64,7 +70,7 @@ impl Ingress {
         mut frames: Option<&mut &[u8]>,
     ) {
         let Some(mut client) = clients.take(session) else {
-            self.outbox.note_reply(session, reply_seq);
+            self.backlogs.note_progress(session, Some(reply_seq));
             return drop(self.lent_replies.take(session, reply_seq));
         };
         clients.ensure_reply_buffer(&mut client);
@@ -77,7 +83,7 @@ impl Ingress {
             } else {
                 client.store_reply(reply_seq, resp, frames.is_some());
             }
-            self.outbox.note_reply(session, reply_seq);
+            self.backlogs.note_progress(session, Some(reply_seq));
             next = frames.as_mut().and_then(|frames| frame::next_reply(session, frames));
         }
         put_back(clients, client);

@@ -1,6 +1,6 @@
 //! Answers that need not wait for all that the other replies of their iteration wait for. They are kept until its end.
 //!
-//! - The piece of a transaction need not wait for the logs of its other cores, because the core that sends their joint answer
+//! - A piece with a ticket need not wait for the logs of its other cores, because the core that sends their joint answer
 //!   does. So a core wakes up once for a piece, and not again to release the answer.
 //! - A read need not wait for unsettled writes in other slots (`propagation::unsettled`).
 
@@ -72,16 +72,37 @@ pub(super) fn answer_piece(
     reply: &Reply,
 ) {
     let Some(joint) = piece.joint_answer.take() else { return answer(core, session, reply_seq, reply) };
-    probe::mark(Mark::AnswersAreJoined);
-    let mut frames = mem::take(&mut piece.frames);
-    frames.clear();
+    piece.frames.clear();
     match reply.len() > JOINT_MAX || core.ingress.lent_replies.is_large(reply) {
         true => answer(core, session, reply_seq, reply),
-        false => frame::write_reply(&mut frames, session, reply_seq, reply),
+        false => frame::write_reply(&mut piece.frames, session, reply_seq, reply),
     }
+    defer(core, session.core, piece, joint);
+}
+
+/// Has `run` run the piece of pipelines, and takes the replies for their joint answer, if they have one.
+pub(super) fn answer_pipelines(core: &mut Core, piece: &mut Piece, run: impl FnOnce(&mut Core, &[u8])) {
+    let Some(joint) = piece.joint_answer.take() else { return run(core, &piece.frames) };
+    let to = frame::read_request(&mut &piece.frames[..]).0.session.core;
+    let start = core.mesh.replies(to).map_or(0, |replies| replies.len());
+    run(core, &piece.frames);
+    piece.frames.clear();
+    if let Some(replies) = core.mesh.replies(to).filter(|replies| replies.len() - start <= JOINT_MAX) {
+        piece.frames.extend(replies.drain(start..));
+    }
+    defer(core, to, piece, joint);
+}
+
+/// Keeps the answer of a piece, which is in the place of its commands.
+fn defer(core: &mut Core, to: u16, piece: &mut Piece, joint: JointAnswer) {
+    probe::mark(Mark::AnswersAreJoined);
     let logs = [(&piece.tickets.aof, Source::SiblingAofs), (&piece.tickets.stream, Source::Stream)];
     let logs = logs.map(|(ticket, source)| ticket.is_some().then_some(source));
-    core.ingress.deferred.push(Deferred { to: session.core, frames, joint: Some((joint, logs)) });
+    core.ingress.deferred.push(Deferred {
+        to,
+        frames: mem::take(&mut piece.frames),
+        joint: Some((joint, logs)),
+    });
 }
 
 /// Passes the answers on, once it is known what the replies of this iteration wait for.

@@ -86,7 +86,7 @@ pub fn forward(
         if core_index != header.session.core {
             core.telemetry.count_forwarded();
         }
-        client.set_ahead(core.ingress.outbox.add(core_index, &header, command, args));
+        core.ingress.outbox.add(client, core_index, header, args);
     } else if core_index == header.session.core {
         run_here_later(core, &header, args);
         // The next command for this slot would run at once.
@@ -174,6 +174,7 @@ pub(super) fn header_of(
         is_confined: false,
         no_touch: client.is_no_touch(),
         hops: 0,
+        step: 0,
     }
 }
 

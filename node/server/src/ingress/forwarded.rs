@@ -65,6 +65,7 @@ pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool)
         }
         let header = frame::read_request_into(&mut frames, &mut words);
         let whole = &start[..start.len() - frames.len()];
+        core.propagation.set_pipeline_step(header.step);
         core.telemetry.begin_request(whole.len());
         if !try_forwarded(
             core,
@@ -165,6 +166,7 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         match core.overtakes_shares(header.command(), header.slot)
             && header.kind == Kind::Run
             && !header.tracks
+            && !core.propagation.is_sharing()
         {
             true => deferred::answer_read(core, header.session, header.reply_seq, reply),
             false => answers::answer(core, header.session, header.reply_seq, reply),

@@ -3,6 +3,7 @@
 //! What a command does here stands in its row of the command table (`commands::table::CrossCore`).
 //!
 //! - `request`: chooses the way of a request, and keeps it behind the earlier ones of its client.
+//! - `log_order`: keeps it behind them in the AOFs and on the replicas too.
 //! - `forward`, `watch`: send a command, or a key to watch, to the sibling that owns the slot.
 //! - `forwarded`: runs what siblings have sent.
 //! - `answers`, `deferred`, `lent_replies`: bring the reply back, to its place among the other replies of the client.
@@ -26,6 +27,7 @@ mod forward;
 mod forwarded;
 pub mod import;
 pub mod lent_replies;
+mod log_order;
 mod queued;
 mod request;
 mod slot_scripts;
@@ -45,6 +47,7 @@ pub use deferred::send_deferred;
 pub use fan_out::on_report;
 pub use forward::{Via, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
+pub use log_order::{order_command, resume_settled};
 pub use queued::{run_pieces, submit_pipelines};
 pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;
@@ -52,12 +55,10 @@ use runtime::clock::TscInstant;
 pub use slot_scripts::{finish_script, request_confirmations};
 pub use watch::watch_on_process;
 
-use crate::client::Clients;
-use crate::client::connection::Client;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::ingress::lent_replies::{LentReplies, LentReply};
-use crate::ingress::queued::Outbox;
+use crate::ingress::queued::{Backlogs, Outbox};
 use crate::mesh::frame::Header;
 use crate::process::session::SessionId;
 use crate::propagation::Propagation;
@@ -70,36 +71,23 @@ pub struct Ingress {
     /// A large request and the sibling that gets it, until the client's input has let go of its arguments.
     large_request: Option<(u16, Header, Vec<Bytes>)>,
     outbox: Outbox,
+    backlogs: Backlogs,
     /// The cores of the SCAN that was just admitted, and the cursor up to which they have all keys.
     scan: (Cores, u64),
     /// Replies that this core has written for a client of its own while another request of that client was running.
     own_replies: Vec<(SessionId, u32, Reply)>,
     deferred: Vec<deferred::Deferred>,
-    /// The clients that go on when more records of this core are in the stream of the process.
-    behind_journal: Vec<SessionId>,
+    log_waiters: log_order::LogWaiters,
 }
 
 impl Ingress {
-    /// Whether [`submit_pipelines`] has something to do.
+    /// Whether [`submit_pipelines`] or [`resume_settled`] has something to do.
     #[inline]
     pub fn has_work(&self) -> bool {
-        !self.outbox.is_empty() || !self.own_replies.is_empty()
-    }
-
-    #[inline]
-    pub fn awaits_journal(&self) -> bool {
-        !self.behind_journal.is_empty()
-    }
-
-    /// Postpones a request until [`Ingress::resume_behind_journal`].
-    pub fn await_journal(&mut self, client: &mut Client) {
-        self.behind_journal.push(client.session());
-        client.await_turn();
-    }
-
-    #[inline]
-    pub fn resume_behind_journal(&mut self, clients: &mut Clients) {
-        self.behind_journal.drain(..).for_each(|session| clients.resume_postponed_one(session));
+        !self.outbox.is_empty()
+            || !self.own_replies.is_empty()
+            || self.backlogs.has_due()
+            || self.log_waiters.has_new()
     }
 
     /// Whether a sibling may still be sending a large reply of this core.

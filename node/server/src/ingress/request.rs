@@ -16,6 +16,7 @@ use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_s
 use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
 use crate::ingress::forward::{Via, forward};
+use crate::ingress::log_order::{follows_earlier, may_write, predecessor};
 use crate::ingress::queued;
 use crate::ingress::slot_scripts::{begin_script, is_undisturbed, may_await_siblings};
 use crate::route::{self, KeySlots};
@@ -60,6 +61,10 @@ pub fn choose_path(
     args: &Args<'_>,
     keys: KeySlots,
 ) -> Option<Path> {
+    if client.awaits_logs() {
+        return None;
+    }
+    client.review_last_write();
     let path = path_of(core, client, command, args, keys);
     if !client.may_send_ahead(args) {
         probe::mark(Mark::PipelineWaitsForSiblings);
@@ -150,7 +155,8 @@ pub(super) fn path_of(
     };
     let is_plain =
         || !command.may_block(args) && !client.is_asking() && !args.was_received_apart(LARGE_REQUEST);
-    if ends_at_once && client.is_pipelining() && is_plain() { Path::Pipeline } else { Path::Owner }
+    let is_pipelined = client.is_pipelining() || predecessor(core, client).is_some();
+    if ends_at_once && is_pipelined && is_plain() { Path::Pipeline } else { Path::Owner }
 }
 
 /// Starts a request that has passed the checks: a server command, or one that may use any core. `slot` is that of its
@@ -192,6 +198,8 @@ pub fn run_request(
     } else if command.has_rule(table::AFTER_EARLIER) && client.has_reply_queue() {
         // WAIT must not confirm writes that are still on their way to their cores.
         client.postpone();
+        Ok(())
+    } else if may_write(client, command) && !follows_earlier(core, client, core.env.index()) {
         Ok(())
     } else if let Some(plan) = plan_of(&core.env, command, args).or_else(|| plan_of_ping(core, command)) {
         run_on_process(core, client, command, args, plan)
@@ -235,9 +243,9 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 /// Whether a request must be atomic on any cores, through the gates or under the coordinator lock.
 fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     match (command.run, command.cross_core) {
-        (_, CrossCore::Exec) => {
-            client.transaction().is_some_and(|transaction| needs_more_than_own_slot(core, transaction))
-        }
+        (_, CrossCore::Exec) => client
+            .transaction()
+            .is_some_and(|transaction| needs_more_than_own_slot(core, client, transaction)),
         (_, CrossCore::Script) => true,
         _ if queued::is_message(command) => queued::has_publisher(core, command, args),
         (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(&core.env, command),
@@ -245,9 +253,10 @@ fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args
     }
 }
 
-/// Whether a transaction runs and needs more than one slot of this core, with its watched keys here.
-fn needs_more_than_own_slot(core: &Core, transaction: &Transaction) -> bool {
+/// Whether a transaction runs and needs more than one slot of this core, with its watched keys and its client's last write here.
+fn needs_more_than_own_slot(core: &Core, client: &Client, transaction: &Transaction) -> bool {
     let is_here = transaction.watched_siblings().is_empty()
+        && predecessor(core, client).is_none_or(|last| last == core.env.index() || !transaction.has_writes())
         && transaction.slot().is_some_and(|slot| serves_settled(&core.cluster, slot));
     transaction.is_queueing() && !transaction.has_errors() && !(is_here && only_slot(transaction).is_some())
 }

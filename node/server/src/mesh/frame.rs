@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! request: kind u8 | flags u8 | row u16 | slot u16 | words u32 | index u32 | generation u32 | reply_seq u32
-//!          | user u32 | core u16 | hops u8 | db u16 | length u64 of what follows: `words` times length u32, bytes
+//!          | user u32 | core u16 | hops u8 | db u16 | step u32 | length u64 of what follows: `words` times length u32, bytes
 //! reply:   index u32 | generation u32 | reply_seq u32 | length u32 | RESP bytes
 //! keys:    index u32 | generation u32, highest bit set | kind u32 | length u32, then keys: length u32, bytes
 //! ```
@@ -60,8 +60,10 @@ pub struct Header {
     pub db: DbIndex,
     /// The client's session.
     pub session: SessionId,
-    /// The position of the reply in the client's reply queue. In the piece of a transaction: that of the command in it.
+    /// The position of the reply in the client's reply queue.
     pub reply_seq: u32,
+    /// In a piece: the place of the command among those of all pieces.
+    pub step: u32,
     /// The user whose permissions apply.
     pub user: UserId,
     /// Whether the keys read are remembered for client-side caching.
@@ -134,10 +136,10 @@ pub enum Answer<'a> {
 }
 
 /// Length of a request's header, in bytes.
-const FIXED_LEN: usize = 39;
+const FIXED_LEN: usize = 43;
 
 /// Offset of the payload length in a request's header.
-const LEN_AT: usize = 31;
+const LEN_AT: usize = 35;
 
 /// The arguments of a command. Nearly all commands fit without an allocation.
 pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
@@ -164,6 +166,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     fixed[26..28].copy_from_slice(&header.session.core.to_le_bytes());
     fixed[28] = header.hops;
     fixed[29..31].copy_from_slice(&header.db.to_le_bytes());
+    fixed[31..35].copy_from_slice(&header.step.to_le_bytes());
     let start = out.len();
     out.extend_from_slice(&fixed);
     for word in args.iter() {
@@ -235,6 +238,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         is_confined: flags & CONFINED != 0,
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
+        step: u32::from_le_bytes(number(fixed, 31)),
         db: u16::from_le_bytes(number(fixed, 29)),
     }
 }
@@ -356,6 +360,7 @@ mod tests {
             no_touch: false,
             db: 3,
             hops: 2,
+            step: 4,
         };
         let mut out = Vec::new();
         write_request(&mut out, &header, &Args::new(&[b"get", b""]));

@@ -36,7 +36,7 @@ pub enum Admits {
     Commands,
     /// The parts of transactions that write on no core. They are never refused.
     Reads,
-    /// The parts of any transaction.
+    /// The parts of any transaction, and the commands of pipelines that need a ticket.
     Writes,
 }
 
@@ -64,6 +64,13 @@ pub struct Tickets {
     pub aof: Option<Ticket>,
     /// For the replication stream of the process.
     pub stream: Option<Ticket>,
+}
+
+impl Tickets {
+    #[inline]
+    pub fn has_any(&self) -> bool {
+        self.aof.is_some() || self.stream.is_some()
+    }
 }
 
 /// What one core does for a transaction, or for a batch of pipelines.
@@ -140,10 +147,12 @@ struct Entry {
 }
 
 impl Entry {
-    fn has(&self, used: &SlotUse, needs: Admits) -> bool {
+    fn has(&self, used: &SlotUse, piece: &Piece) -> bool {
         self.slots.contains(used.slot)
             && !(used.may_fill && self.awaited.binary_search(&used.slot).is_ok())
-            && (needs == Admits::Commands || self.reserved != Some(used.slot))
+            && (piece.needs == Admits::Commands
+                || piece.reply_to.is_none()
+                || self.reserved != Some(used.slot))
     }
 }
 
@@ -288,7 +297,7 @@ impl Gates {
             return Err(Refusal::Held);
         }
         let place = |used: &SlotUse| pieces.partition_point(|piece| piece.core < used.core);
-        let has_slot = |used: &SlotUse| entries[place(used)].has(used, pieces[place(used)].needs);
+        let has_slot = |used: &SlotUse| entries[place(used)].has(used, &pieces[place(used)]);
         if pieces.iter().zip(&entries).any(|(piece, entry)| entry.promise.admits < piece.needs)
             || !slots.iter().all(has_slot)
         {
@@ -312,7 +321,10 @@ impl Gates {
             .then(|| Ticket { number: self.next_ticket(), cores: writers().collect() });
         // If one of those that answer together has the ticket, all have it.
         let joins = |piece: &Piece| {
-            *joins_answers && piece.core != self.own && (ticket.is_none() || piece.needs == Admits::Writes)
+            *joins_answers
+                && piece.core != self.own
+                && !piece.frames.is_empty()
+                && (ticket.is_none() || piece.needs == Admits::Writes)
         };
         let joining = pieces.iter().filter(|piece| joins(piece)).count();
         let mut joint = (joining > 1).then(|| JointAnswer::among(joining));
@@ -430,6 +442,7 @@ mod tests {
     fn queue(gates: &Gates, slot: u16) -> Result<(), Refusal> {
         let mut pieces = Pieces::default();
         (0..gates.all.len() as u16).for_each(|core| pieces.of(core, 0).needs = Admits::Writes);
+        pieces.of(1, 0).reply_to = Some((SessionId { core: 0, index: 0, generation: 0 }, 0));
         pieces.slots.push(SlotUse { core: 1, slot: Slot::new(slot).unwrap(), may_fill: false });
         gates.queue(&mut pieces, || Some(0))
     }

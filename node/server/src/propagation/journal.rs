@@ -5,6 +5,7 @@
 //! - A core collects its batches, and *publishes* them once in an iteration, before their replies leave.
 //! - A transaction on several cores enters the stream when all of them have published their *shares*, as one MULTI block
 //!   in the order of its steps (`replication::Merge`). Until then the later records of these cores wait, with their replies.
+//! - So do pipelines that write on several cores, but without MULTI.
 //! - A key that moves from one core to another has not changed. Neither its copy nor its deletion is in the stream.
 //! - What every core does alike, such as FLUSHALL, is taken from the first core.
 
@@ -45,13 +46,13 @@ struct Record {
 }
 
 impl Record {
-    fn add_batch(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
+    fn add_batch(&mut self, parts: &[Segment<'_>], span: DatabaseSpan, step: u64) {
         let len: usize = parts.iter().map(|part| part.bytes().len()).sum();
         self.bytes.reserve(len);
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part.bytes()));
-        match self.runs.last_mut().filter(|(_, last, ..)| last.last == span.first) {
+        match self.runs.last_mut().filter(|(at, last, ..)| *at == step && last.last == span.first) {
             Some((_, last, last_len, _)) => (last.last, *last_len) = (span.last, *last_len + len),
-            None => self.runs.push((0, span, len, 0)),
+            None => self.runs.push((step, span, len, 0)),
         }
     }
 }
@@ -217,7 +218,7 @@ impl Journal {
             let is_plain = |(tie, last): &(Tie, Record)| !matches!(tie, Tie::With(_)) && !last.is_atomic;
             let (tie, mut record) =
                 self.records.pop_if(|last| is_plain(last)).unwrap_or((Tie::None, Record::default()));
-            allocator::uncounted(|| record.add_batch(parts, span));
+            allocator::uncounted(|| record.add_batch(parts, span, 0));
             record.is_change |= batch.commands_for(CHANGE).next().is_some();
             self.records.push((tie, record));
         });
@@ -235,6 +236,14 @@ impl Journal {
                 *is_atomic |= !batch.is_independent();
             }
         });
+    }
+
+    /// Adds a batch to the share in pipelines. It stays a unit of its own, which `step` sorts among those of other cores.
+    pub(super) fn add_step(&mut self, batch: &PropagationBatch, step: u64) {
+        batch.read(PROCESS_REPLICAS, |parts, span| {
+            allocator::uncounted(|| self.share.add_batch(parts, span, step));
+        });
+        self.share.is_change |= batch.commands_for(CHANGE).next().is_some();
     }
 
     /// Ends the share. With a ticket, the other cores wait for it even if it is empty.
@@ -304,17 +313,15 @@ impl Journal {
         allocator::add_held_bytes(counted);
     }
 
-    /// Has the replies of this iteration wait until its records are in the stream. Returns false if none has got there
-    /// that was missing.
+    /// Has the replies of this iteration wait until its records are in the stream.
     #[inline]
-    pub fn hold_replies(&mut self, env: &Env, journals: &Journals, held: &mut HeldReplies) -> bool {
-        let (lag, before) = (self.lag(journals, env.index(), true), held.passed(Source::Stream));
+    pub fn hold_replies(&mut self, env: &Env, journals: &Journals, held: &mut HeldReplies) {
+        let lag = self.lag(journals, env.index(), true);
         held.require(Source::Stream, lag.map_or(0, |(_, published)| published));
         match lag {
             Some((in_stream, _)) => held.pass(Source::Stream, in_stream),
             None => held.pass_all(Source::Stream),
         }
-        lag.is_none() || self.in_stream > before
     }
 
     /// The number of the records of this `core` that are in the stream, and of all that it has published, if these differ.

@@ -67,6 +67,8 @@ pub struct Propagation {
     unsettled: Unsettled,
     /// Set while the commands belong to a share: their place in its transaction.
     step: Option<u64>,
+    /// The share is that in pipelines, whose commands are ordered but not atomic.
+    is_pipelined: bool,
     /// The share has commands.
     has_share: bool,
     /// The database of the last command. A message goes there, which saves a SELECT.
@@ -128,7 +130,20 @@ impl Propagation {
     /// Has the commands to come belong to this step of a transaction on several cores, or to none.
     #[inline]
     pub fn set_step(&mut self, step: Option<u64>) {
-        self.step = step;
+        (self.step, self.is_pipelined) = (step, false);
+    }
+
+    /// Has the commands to come belong to a share in pipelines, until the next [`Propagation::set_step`].
+    pub fn share_pipelines(&mut self) {
+        (self.step, self.is_pipelined) = (Some(0), true);
+    }
+
+    /// Sets their step, if they belong to such a share.
+    #[inline]
+    pub fn set_pipeline_step(&mut self, step: u32) {
+        if self.is_pipelined {
+            self.step = Some(step.into());
+        }
     }
 
     /// Whether the commands belong to such a transaction now.
@@ -275,10 +290,11 @@ impl Propagation {
     /// Moves the batch to the journal, after the other targets have read it.
     #[inline]
     pub fn finish_batch(&mut self) {
-        let Propagation { batch, journal, step, has_share, .. } = self;
+        let Propagation { batch, journal, step, has_share, is_pipelined, .. } = self;
         *has_share |= step.is_some() && batch.has_commands();
         match step {
             _ if !journal.is_on() => {}
+            Some(step) if *is_pipelined => journal.add_step(batch, *step),
             Some(_) => journal.add_to_share(batch),
             None => journal.add(batch),
         }

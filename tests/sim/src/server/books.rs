@@ -4,7 +4,7 @@
 //! which writes have been applied, how often, and in which order. Any client may write to any record.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -137,6 +137,8 @@ pub struct Write {
     pub first_seen: Option<(u64, u64)>,
     /// The tick at which the last read was sent that missed it on a master, while that was still possible.
     pub last_missed: Option<u64>,
+    /// A later write of its connection that a follower, or the files of a master, had without it.
+    pub logged_after: Option<usize>,
     /// Why it may have been lost or torn before the cluster last came to rest.
     pub old_loss: Option<Exception>,
     pub old_tear: Option<Exception>,
@@ -340,6 +342,7 @@ impl Books {
             reached: [None; MOST_MACHINES],
             first_seen: None,
             last_missed: None,
+            logged_after: None,
             old_loss: None,
             old_tear: None,
         });
@@ -359,6 +362,22 @@ impl Books {
                 {
                     write.reached[machine].get_or_insert(now);
                 }
+            }
+        }
+    }
+
+    /// Notes the writes to an ingress that `readings` of one moment lack, although they show a later one of that connection.
+    pub fn enter_gaps(&mut self, readings: &[Reading]) {
+        let shown = BTreeSet::from_iter(readings.iter().flat_map(Reading::shown));
+        let last =
+            BTreeMap::from_iter(shown.iter().map(|number| (self.writes[*number].sent.connection, *number)));
+        for reading in readings.iter().filter(|reading| reading.sides.iter().all(Option::is_some)) {
+            for number in self.records[reading.record].writes.iter().filter(|number| !shown.contains(number))
+            {
+                let write = &mut self.writes[*number];
+                let later = last.get(&write.sent.connection).copied().filter(|later| later > number);
+                write.logged_after =
+                    write.logged_after.or(later.filter(|_| write.adds() && write.is_to_ingress));
             }
         }
     }

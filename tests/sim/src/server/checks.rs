@@ -256,26 +256,6 @@ impl Judge<'_> {
         }
     }
 
-    /// Checks that no read has missed a write when a later one of the same pipeline had been seen. Only the replies tell
-    /// which writes were refused, so this waits until the cluster is at rest.
-    pub fn pipelines_are_in_order(&self) {
-        for write in self.books.writes.iter().filter(|write| write.outcome == Outcome::Applied) {
-            let Some(missed) = write.last_missed else { continue };
-            if self.books.writes_of(write.record).any(|other| other.may_remove(write)) {
-                continue;
-            }
-            count(PIPELINES);
-            let overtakes = |later: &&Write| {
-                later.sent.connection == write.sent.connection
-                    && later.first_seen.is_some_and(|(asked, answered)| asked == missed || answered < missed)
-            };
-            for later in self.books.writes[write.number + 1..].iter().filter(overtakes) {
-                let why = format_args!("{later} was seen before {write}");
-                self.broken(PIPELINES, write, self.overtaking(write, later), why);
-            }
-        }
-    }
-
     /// Checks the writes of a record that WAIT had counted when all `followers` were `asked` for it. Those that have
     /// `answered` have shown which writes they have.
     pub fn wait_has_counted(&self, record: usize, asked: Stamp, followers: &[usize], answered: &[usize]) {

@@ -410,7 +410,7 @@ pub async fn rivals(world: &'static World, step: Step, dice: &mut Dice) {
     }
 }
 
-/// A client that sends pipelines of single writes, and another that reads their keys at the same time.
+/// A client that sends pipelines of single writes, and others that read their keys at the same time.
 pub async fn onlookers(world: &'static World, step: Step, dice: &mut Dice) {
     let mut writer = some_client(world, dice);
     let mut reader = Client::new(world, dice.seed(), true, writer.database);
@@ -423,10 +423,12 @@ pub async fn onlookers(world: &'static World, step: Step, dice: &mut Dice) {
             reader.send(&[read; 4]).await;
             reader
         });
+        let on_follower = kernel::spawn(followers::look_on(world, record, delay));
         let sides = (0..dice.between(2, 8)).map(|_| dice.below(2));
         let writes = Vec::from_iter(sides.map(|side| Request::new(record, Operation::Add { side })));
         writer.send(&writes).await;
         reader = reads.await;
+        on_follower.await;
         kernel::sleep(step.length / rounds as u32).await;
     }
 }

@@ -302,15 +302,27 @@ impl Judge<'_> {
 
     /// Why a read may have missed a write after a `later` one of its pipeline had been seen.
     pub fn overtaking(&self, write: &Write, later: &Write) -> Option<Exception> {
-        let ([a, b], [c, d]) = (self.slots_of(write), self.slots_of(later));
-        let are_apart = [b, c, d] != [a; 3] || self.meets_open_slot(write);
-        let mut between = self.books.writes[write.number + 1..=later.number].iter();
-        let has_script =
-            between.any(|other| other.is_script && other.sent.connection == write.sent.connection);
-        (OVERTAKEN.when(self.setup.has_parallel_scripts && has_script && write.is_to_ingress && are_apart))
-            .or(self.loss(&write.as_first_sent()))
+        (self.unordered_script(write, later, write.number + 1).or(self.loss(&write.as_first_sent())))
             .or(self.loss_of_key(write))
             .or(STALE_READ.when(self.may_have_former_owner()))
+    }
+
+    /// Why a log may have had the `later` write without this one.
+    pub fn gap_in_logs(&self, write: &Write, later: &Write) -> Option<Exception> {
+        // A connection can outlive the demotion of its master, and the loss of its writes.
+        let is_broken = self.history.has_disk_errors || self.history.has_handover_since(write.sent.at.tick);
+        (self.unordered_script(write, later, write.number).or(self.loss_of_key(write)))
+            .or(self.loss(&write.as_first_sent()).filter(|_| is_broken))
+    }
+
+    /// With `ingress-parallel-scripts yes`, the scripts from the write `first` up to `later` keep no order.
+    fn unordered_script(&self, write: &Write, later: &Write, first: usize) -> Option<Exception> {
+        let ([a, b], [c, d]) = (self.slots_of(write), self.slots_of(later));
+        let are_apart = [b, c, d] != [a; 3] || self.meets_open_slot(write);
+        let mut between = self.books.writes[first..=later.number].iter();
+        let has_script =
+            between.any(|other| other.is_script && other.sent.connection == write.sent.connection);
+        OVERTAKEN.when(self.setup.has_parallel_scripts && has_script && write.is_to_ingress && are_apart)
     }
 
     fn may_have_former_owner(&self) -> bool {

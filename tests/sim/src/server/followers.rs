@@ -53,6 +53,7 @@ async fn read(world: &World, connection: &mut Connection, records: &[usize]) -> 
         }
         readings
     });
+    world.books.borrow_mut().enter_gaps(&readings);
     // The next process of this machine may have less.
     if connection.process.exit().is_none() {
         world.books.borrow_mut().enter_reached(&readings, world.stamp());
@@ -91,6 +92,17 @@ pub async fn reader(world: &'static World, step: Step, dice: &mut Dice) -> Optio
             checks::follower_refuses(&world.history.borrow(), node, sent, &reply);
         }
         kernel::sleep(step.length * dice.below(200) as u32 / 100 / rounds as u32).await;
+    }
+    Some(())
+}
+
+/// Reads a record from a follower, if there is one, a few times in a row.
+pub async fn look_on(world: &'static World, record: usize, gap: Duration) -> Option<()> {
+    let (machine, database) = (*world.followers().first()?, world.books.borrow().records[record].database);
+    let mut connection = Connection::open(world, Node::ingress(machine), database).await?;
+    for _ in 0..6 {
+        read(world, &mut connection, &[record]).await?;
+        kernel::sleep(gap).await;
     }
     Some(())
 }

@@ -1,6 +1,6 @@
 //! Runs the real server on a simulated Linux (`kernel`), with clients, an operator and faults that a seed draws.
 //!
-//! `checks` has what the manual promises, and `tally` the exceptions to it. Read them first. `exceptions` says when
+//! `checks` and `pipelines` have what the manual promises, and `tally` the exceptions to it. Read them first. `exceptions` says when
 //! these apply, and `refusals` which errors may come.
 //!
 //! - What a seed draws: `setup`, the machines and their configuration; `plan`, `encounter_plan`, `move_plan` and `history_plan`, the steps; `dice`
@@ -35,6 +35,7 @@ mod move_plan;
 mod moves;
 mod observers;
 mod operator;
+mod pipelines;
 mod plan;
 mod play;
 mod refusals;

@@ -519,6 +519,9 @@ impl Pending {
             if source.is_master() {
                 books.enter_sightings(&reading, now);
             }
+            if source == Source::MasterAtRest && world.setup.machines == 1 {
+                books.enter_gaps(std::slice::from_ref(&reading));
+            }
             books.confirm(&reading, now);
         }
         Some(())

@@ -137,6 +137,7 @@ async fn check_data(world: &'static World) -> Vec<View> {
     kernel::count(ONE_OWNER);
     kernel::count(HEALS);
     judge(world, |judge| judge.pipelines_are_in_order());
+    judge(world, |judge| judge.logs_keep_pipelines_in_order());
     views
 }
 

@@ -24,6 +24,7 @@ use crate::ingress::Next;
 use crate::ingress::cross_core::keys::{Request, keys_of, run_data_across_cores};
 use crate::ingress::cross_core::locate::{admit_across_cores, locate, owner_of};
 use crate::ingress::cross_core::{replies_wait_for_siblings, whole};
+use crate::ingress::log_order::{follows_earlier, predecessor};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::process::session::SessionId;
@@ -58,6 +59,12 @@ pub(in crate::ingress) fn start_pop(
         || here == 0 && core.data.keys().total_in_slot(key_slot(keys[0])) > 0
     {
         return None;
+    }
+    if here < keys.len() && predecessor(core, client).is_some() {
+        core.ingress.await_logs(client);
+    }
+    if client.is_postponed() || !follows_earlier(core, client, core.env.index()) {
+        return Some(Next::Done(Ok(())));
     }
     core.telemetry.count_way(if here == keys.len() { Way::Local } else { Way::Queued });
     if let Some(key) = first_existing(core, client.db(), &keys[..here]) {

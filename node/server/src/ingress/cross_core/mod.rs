@@ -36,13 +36,14 @@ pub use whole::check_script_write;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::pause::MAY_WRITE;
-use crate::client::reply_queue::ReplyEntry;
+use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::client::transaction::Transaction;
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::{CoreSet, Miss, distinct};
 use crate::core::Core;
 use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
+use crate::ingress::log_order::{follows_earlier, is_logged, may_write};
 use crate::ingress::queued::is_message;
 use crate::process::env::Env;
 use crate::route;
@@ -54,10 +55,16 @@ use crate::writes::end_watches;
 pub struct OpenRequest {
     /// The entry of the client's reply queue that makes the reply wait for the siblings.
     commit: Option<u32>,
+    /// It may write on siblings without a share in this core's AOF, so the next write of its client must wait for them.
+    is_untied: bool,
 }
 
 /// Begins the cross-core transaction of a request, if the owners of all its keys admit it.
 pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> Next {
+    let writes = may_write(client, command);
+    if writes && !follows_earlier(core, client, core.env.index()) {
+        return Next::Done(Ok(()));
+    }
     let own = CoreSet::from_iter([core.env.index()]);
     let mut cores = own;
     let mut needs_lock = false;
@@ -89,7 +96,8 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
             return Next::TurnAway(Obstacle::State(error));
         }
         let Err(obstacle) = admit_request(core, client, command, args) else {
-            return Next::RunCrossCore(open_request(core, client));
+            let is_untied = writes && is_logged(core) && !tie_for_pipeline(core, client);
+            return Next::RunCrossCore(OpenRequest { is_untied, ..open_request(core, client) });
         };
         let miss = core.coordinator.miss();
         core.end_cross_core(true);
@@ -102,6 +110,17 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
     }
     client.await_turn();
     Next::Done(Ok(()))
+}
+
+/// Gives this core a share in the open transaction if further writes of `client` are about to follow it.
+fn tie_for_pipeline(core: &mut Core, client: &Client) -> bool {
+    let ties = (client.is_pipelining() || client.is_muted())
+        && core.aof.is_in_force()
+        && core.cluster.myself().is_master();
+    if ties {
+        core.coordinator.tie_own_log();
+    }
+    ties
 }
 
 /// Calls `each` with a command, or with those that EXEC runs.
@@ -125,7 +144,7 @@ pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     let siblings_follow = replies_wait_for_siblings(&core.env) || core.tracking.of(client.index()).is_some();
     let waits = core.coordinator.has_lock() && siblings_follow && !client.is_muted();
     let commit = waits.then(|| core.clients.reserve_reply(client, ReplyEntry::Commit(0)));
-    OpenRequest { commit }
+    OpenRequest { commit, is_untied: false }
 }
 
 /// Whether the reply to a transaction must wait until the files or the replicas of its other cores have it.
@@ -142,6 +161,9 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
             None if core.tracking.of(client.index()).is_none() && core.commit_by_own_share() => 0,
             None => core.request_commits(session, reply_seq),
         };
+        if request.is_untied && missing > 0 && core.env.config().persistence.appendonly {
+            client.set_ahead(Ahead::Unordered);
+        }
         client.expect_commits(reply_seq, missing);
         core.clients.release_ready(client);
     }

@@ -2,17 +2,19 @@
 //! these cores (`mesh::gates`), and the client's core goes on with other work.
 //!
 //! - This file: how a request is queued.
-//! - `outbox`: collects the commands of pipelines.
+//! - `outbox`: collects the commands of pipelines. `backlog` keeps those that a gate has refused.
 //! - `plan`: cuts a command or a transaction into pieces.
 //! - `run`: what the gate of a core admits, and how the core runs its pieces. `transaction` runs that of a transaction.
 //!
 //! What cannot run this way is left to `ingress::cross_core`.
 
+mod backlog;
 mod outbox;
 mod plan;
 mod run;
 mod transaction;
 
+pub use backlog::Backlogs;
 use base::key_slot;
 use base::probe::{self, Mark};
 use commands::Args;
@@ -29,7 +31,7 @@ use crate::eviction::may_refuse_writes;
 use crate::ingress::count_call;
 use crate::ingress::cross_core::owner_of;
 use crate::ingress::queued::plan::Plan;
-use crate::mesh::gates::{Admits, Refusal};
+use crate::mesh::gates::{Admits, Pieces, Refusal};
 use crate::process::env::Env;
 use crate::pubsub;
 use crate::pubsub::monitor::notify_monitors;
@@ -49,7 +51,7 @@ impl Core {
         self.ingress.take_own_replies(client);
         self.clients.release_ready(client);
         self.clients.begin_command(client);
-        !self.ingress.outbox().has_backlog(client.session())
+        !self.ingress.backlogs.has(client.session())
     }
 }
 
@@ -111,6 +113,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         probe::mark(Mark::GateRefusesTransaction);
         return false;
     }
+    plan.writer.inspect(|writer| client.note_writer(*writer));
     core.telemetry.count_way(if is_whole { Way::Forwarded } else { Way::Queued });
     if command.cross_core == CrossCore::Exec
         && let Some(transaction) = client.take_transaction()
@@ -145,26 +148,14 @@ fn announce(core: &mut Core, client: &mut Client, command: CommandRef, args: &Ar
 
 fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
     let is_whole = plan.is_whole();
-    let Plan { all, steps, channels } = plan;
+    let Plan { all, steps, channels, .. } = plan;
     core.env.update_clock();
-    let (count, now_ms, proto) = (all.pieces.len(), core.env.now_ms(), client.proto());
+    let count = all.pieces.iter().filter(|piece| piece.reply_to.is_some()).count();
+    let (now_ms, proto) = (core.env.now_ms(), client.proto());
     all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
     // The answers to a pipeline travel in batches anyway, and invalidations must keep their places among them.
     all.joins_answers = !client.is_pipelining() && core.tracking.of(client.index()).is_none();
-    all.has_stream = core.shared.replication.has_backlog();
-    let is_logged = count > 1 && (all.has_stream || core.env.config().persistence.appendonly);
-    // With a share of its own, a core holds the messages for its subscribers until the writes are logged.
-    if is_logged && !all.slots.is_empty() && all.pieces.iter().any(|piece| piece.needs == Admits::Writes) {
-        all.pieces.iter_mut().for_each(|piece| piece.needs = Admits::Writes);
-    }
-    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
-    let pulses = core.mesh.pulses();
-    if is_logged
-        && pulses.is_any_late(now_ms)
-        && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms))
-    {
-        return Err(Refusal::Closed);
-    }
+    prepare_logs(core, all)?;
     core.mesh.queue_pieces(all, || {
         // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
         if channels.iter().any(|(name, cores)| core.shared.subscribers(name).any(|one| !cores.contains(&one)))
@@ -179,4 +170,22 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
         client.set_ahead(Ahead::Ordered);
         Some(reply_seq)
     })
+}
+
+/// Prepares pieces for their ticket, if they get one.
+fn prepare_logs(core: &mut Core, all: &mut Pieces) -> Result<(), Refusal> {
+    all.has_stream = core.shared.replication.has_backlog();
+    if all.pieces.len() < 2 || !all.has_stream && !core.env.config().persistence.appendonly {
+        return Ok(());
+    }
+    // With a share of its own, a core holds the messages for its subscribers until the writes are logged.
+    if !all.slots.is_empty() && all.pieces.iter().any(|piece| piece.needs == Admits::Writes) {
+        let messengers = all.pieces.iter_mut().filter(|piece| piece.needs == Admits::Messages);
+        messengers.for_each(|piece| piece.needs = Admits::Writes);
+    }
+    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
+    let (now_ms, pulses) = (core.env.now_ms(), core.mesh.pulses());
+    let is_stuck = pulses.is_any_late(now_ms)
+        && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms));
+    if is_stuck { Err(Refusal::Closed) } else { Ok(()) }
 }

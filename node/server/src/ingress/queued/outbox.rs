@@ -1,64 +1,84 @@
 //! Collects the commands of the pipelines of an iteration, and queues them at the gates of their cores at one moment. So
 //! they travel as one batch, and nobody can see a command take effect before an earlier one of its pipeline.
-//!
-//! If a gate does not admit a pipeline, its first command goes ahead as a message, and the rest waits for that reply.
 
-use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use base::probe::{self, Mark};
 use commands::Args;
-use commands::table::CommandRef;
 
+use crate::client::connection::Client;
+use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::Ahead;
+use crate::coordinator::CoreSet;
 use crate::core::Core;
-use crate::ingress::queued::may_fill;
+use crate::ingress::log_order::is_logged;
+use crate::ingress::queued::backlog::advance_backlogs;
+use crate::ingress::queued::{may_fill, prepare_logs};
 use crate::mesh::frame::{self, Header};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
-use crate::process::session::SessionId;
 
 /// The initial size of a piece, in bytes.
 const PIECE_LEN: usize = 1024;
 
-/// How many waiting commands of a client are tried at once. While a gate stays closed, each of them is tried that often.
-const RETRY_COMMANDS: usize = 32;
-
-/// A command that was not admitted: its core, the position of its reply, and its frame.
-type Command = (u16, u32, Vec<u8>);
-
-/// The commands of a client that wait for the reply at the position `awaited`.
+/// Commands that pass the gates together.
 #[derive(Default)]
-struct Backlog {
-    awaited: u32,
-    commands: VecDeque<Command>,
+pub(super) struct Batch {
+    all: Pieces,
+    /// The cores between which the writes of a client have changed (`ingress::log_order`), and how often they have.
+    tied: CoreSet,
+    step: u32,
+}
+
+impl Batch {
+    /// Adds a command for `core`. Takes the core that logs the last write of its client, and returns the one that does now.
+    #[inline]
+    pub(super) fn add(
+        &mut self,
+        core: u16,
+        header: Header,
+        args: &Args<'_>,
+        writer: Option<u16>,
+    ) -> Option<u16> {
+        let command = header.command();
+        let writes = command.flags & MAY_WRITE != 0;
+        if let Some(last) = writer.filter(|last| writes && *last != core) {
+            self.tied.extend([last, core]);
+            self.step += 1;
+        }
+        self.all.slots.push(SlotUse { core, slot: header.slot, may_fill: may_fill(command) });
+        let piece = self.all.of(core, PIECE_LEN);
+        piece.needs = Admits::Commands;
+        frame::write_request(&mut piece.frames, &Header { step: self.step, ..header }, args);
+        if writes { Some(core) } else { writer }
+    }
+
+    /// Returns whether the gates have admitted it.
+    pub(super) fn queue(&mut self, core: &mut Core) -> bool {
+        if self.step > 0 && is_logged(core) {
+            let tied = (0..core.mesh.cores() as u16).filter(|one| self.tied.contains(*one));
+            tied.for_each(|one| self.all.of(one, 0).needs = Admits::Writes);
+            // Invalidations must keep their places among the replies.
+            self.all.joins_answers = core.tracking.clients() == 0;
+            core.env.update_clock();
+            if prepare_logs(core, &mut self.all).is_err() {
+                return false;
+            }
+        }
+        core.mesh.queue_pieces(&mut self.all, || Some(0)).is_ok()
+    }
 }
 
 /// The commands that have no place at the gates yet.
 #[derive(Default)]
 pub struct Outbox {
-    all: Pieces,
+    batch: Batch,
     /// How often it was emptied.
     number: u64,
-    backlogs: BTreeMap<SessionId, Backlog>,
-}
-
-#[inline]
-fn add(all: &mut Pieces, core: u16, header: &Header, command: CommandRef, args: &Args<'_>) {
-    all.slots.push(SlotUse { core, slot: header.slot, may_fill: may_fill(command) });
-    let piece = all.of(core, PIECE_LEN);
-    piece.needs = Admits::Commands;
-    frame::write_request(&mut piece.frames, header, args);
-}
-
-fn add_again(all: &mut Pieces, (core, _, frame): &Command) {
-    let (header, words) = frame::read_request(&mut &frame[..]);
-    add(all, *core, &header, header.command(), &Args::new(&words));
 }
 
 impl Outbox {
     #[inline]
     pub fn is_empty(&self) -> bool {
-        self.all.pieces.is_empty()
+        self.batch.all.pieces.is_empty()
     }
 
     /// What a client has whose last command is in here.
@@ -67,32 +87,13 @@ impl Outbox {
         Ahead::InOutbox(self.number)
     }
 
-    /// Adds a command for `core`.
+    /// Adds a command of `client` for `core`.
     #[inline]
-    pub fn add(&mut self, core: u16, header: &Header, command: CommandRef, args: &Args<'_>) -> Ahead {
-        add(&mut self.all, core, header, command, args);
-        self.ahead()
-    }
-
-    /// Whether a client must send nothing until it has its replies.
-    pub(super) fn has_backlog(&self, session: SessionId) -> bool {
-        self.backlogs.contains_key(&session)
-    }
-
-    /// A command has been answered.
-    #[inline]
-    pub fn note_reply(&mut self, session: SessionId, reply_seq: u32) {
-        let Some(backlog) = self.backlogs.get_mut(&session).filter(|one| one.awaited == reply_seq) else {
-            return;
-        };
-        if backlog.commands.is_empty() {
-            self.backlogs.remove(&session);
-            return;
-        }
-        for command in backlog.commands.drain(..backlog.commands.len().min(RETRY_COMMANDS)) {
-            add_again(&mut self.all, &command);
-            backlog.awaited = command.1;
-        }
+    pub fn add(&mut self, client: &mut Client, core: u16, header: Header, args: &Args<'_>) {
+        self.batch
+            .add(core, header, args, client.last_writer())
+            .inspect(|writer| client.note_writer(*writer));
+        client.set_ahead(self.ahead());
     }
 }
 
@@ -103,51 +104,21 @@ pub fn submit_pipelines(core: &mut Core) -> bool {
     if has_work {
         core.ingress.deliver_all_own_replies(&mut core.clients);
         submit(core);
+        advance_backlogs(core);
     }
     has_work
 }
 
 pub(super) fn submit(core: &mut Core) {
     let outbox = core.ingress.outbox();
-    let mut all = mem::take(&mut outbox.all);
+    let mut batch = mem::take(&mut outbox.batch);
     outbox.number += 1;
     if core.mesh.has_unsent_messages() {
         // They may tell of a subscription that an earlier request of a pipeline has made.
         core.publish_journal();
         core.mesh.send_early();
     }
-    if core.mesh.queue_pieces(&mut all, || Some(0)).is_ok() {
-        return;
-    }
-    let mut pipelines = BTreeMap::<SessionId, Vec<Command>>::new();
-    for piece in &all.pieces {
-        let mut rest = &piece.frames[..];
-        while !rest.is_empty() {
-            let (start, (header, _)) = (rest, frame::read_request(&mut rest));
-            let frame = start[..start.len() - rest.len()].to_vec();
-            pipelines.entry(header.session).or_default().push((piece.core, header.reply_seq, frame));
-        }
-    }
-    pipelines.into_iter().for_each(|(session, commands)| submit_alone(core, session, commands));
-}
-
-fn submit_alone(core: &mut Core, session: SessionId, mut commands: Vec<Command>) {
-    let (some_seq, mut all) = (commands[0].1, Pieces::default());
-    commands.sort_by_key(|(_, reply_seq, _)| reply_seq.wrapping_sub(some_seq) as i32);
-    commands.iter().for_each(|command| add_again(&mut all, command));
-    if core.mesh.queue_pieces(&mut all, || Some(0)).is_ok() {
-        return;
-    }
-    probe::mark(Mark::GateRefusesPipeline);
-    let (core_index, reply_seq, frame) = commands.remove(0);
-    let backlog = core.ingress.outbox().backlogs.entry(session).or_default();
-    backlog.awaited = reply_seq;
-    commands.into_iter().rev().for_each(|command| backlog.commands.push_front(command));
-    match core.mesh.requests(core_index) {
-        Some(requests) => requests.extend(frame),
-        None => {
-            core.postponed.push_frames(session, &frame);
-            core.postponed.retry();
-        }
+    if !batch.queue(core) {
+        core.ingress.backlogs.add(&batch.all.pieces);
     }
 }

@@ -11,6 +11,7 @@ use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::ingress::cross_core::{SplitCommand, keys_of, owner_of};
 use crate::ingress::forward::header_of;
+use crate::ingress::log_order::predecessor;
 use crate::ingress::queued::{is_message, is_sharded, may_fill};
 use crate::ingress::request::only_slot;
 use crate::mesh::frame::{self, Header, Kind};
@@ -22,11 +23,13 @@ pub(super) struct Plan {
     pub(super) steps: Steps,
     /// The channels of its messages, with the cores that get them.
     pub(super) channels: Vec<(Vec<u8>, Cores)>,
+    /// The core that logs the last write of its client: at first an earlier one, and then this request if it writes.
+    pub(super) writer: Option<u16>,
 }
 
 impl Plan {
-    fn new(steps: Steps) -> Plan {
-        Plan { all: Pieces::default(), steps, channels: Vec::new() }
+    fn new(steps: Steps, writer: Option<u16>) -> Plan {
+        Plan { all: Pieces::default(), steps, channels: Vec::new(), writer }
     }
 
     /// The plan of a command; `None` if it has none, or needs no sibling.
@@ -36,7 +39,7 @@ impl Plan {
         command: CommandRef,
         args: &Args<'_>,
     ) -> Option<Plan> {
-        let mut plan = Plan::new(Steps::new(false));
+        let mut plan = Plan::new(Steps::new(false), predecessor(core, client));
         plan.add(core, header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, 0), args)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
@@ -46,13 +49,15 @@ impl Plan {
     /// could decide for others.
     pub(super) fn of_transaction(core: &Core, client: &Client) -> Option<Plan> {
         let transaction = client.transaction().filter(|one| !one.watches_here())?;
-        let (slot, watched) = (only_slot(transaction), transaction.watched_siblings());
+        let (writer, watched) = (predecessor(core, client), transaction.watched_siblings());
+        let needs_tie = |slot| transaction.has_writes() && writer.is_some() && writer != owner_of(core, slot);
+        let slot = only_slot(transaction).filter(|slot| !needs_tie(*slot));
         let owner = slot.and_then(|slot| owner_of(core, slot));
         if watched.iter().any(|core| Some(*core) != owner) {
             return None;
         }
         let kind = if watched.is_empty() { Kind::Queued } else { Kind::Watched };
-        let mut plan = Plan::new(Steps::new(true));
+        let mut plan = Plan::new(Steps::new(true), writer);
         for (step, queued) in (0..).zip(transaction.queue()) {
             let words = queued.words();
             let args = &Args::new(&words);
@@ -60,8 +65,11 @@ impl Plan {
                 client.user().check_in(client.db().into(), &queued.command, args).ok()?;
             }
             let header =
-                header_of(&core.tracking, client, kind, queued.command, slot.unwrap_or(Slot::ZERO), step);
-            plan.add(core, header, args)?;
+                header_of(&core.tracking, client, kind, queued.command, slot.unwrap_or(Slot::ZERO), 0);
+            plan.add(core, Header { step, ..header }, args)?;
+        }
+        if transaction.has_writes() {
+            plan.writer = owner.or(plan.writer);
         }
         let in_parts = if transaction.has_writes() { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if slot.is_some() { Admits::Commands } else { in_parts })
@@ -79,7 +87,11 @@ impl Plan {
             .iter_mut()
             .filter(|piece| piece.needs != Admits::Messages)
             .for_each(|piece| piece.needs = needs);
-        (!self.channels.is_empty() || pieces.iter().any(|piece| piece.core != client.session().core))
+        let own_writer = pieces.iter().find(|piece| piece.needs == Admits::Writes).map(|piece| piece.core);
+        if let Some(last) = own_writer.and_then(|own| self.writer.replace(own)) {
+            self.all.of(last, 0).needs = Admits::Writes;
+        }
+        (!self.channels.is_empty() || self.all.pieces.iter().any(|piece| piece.core != client.session().core))
             .then_some(self)
     }
 
@@ -120,7 +132,10 @@ impl Plan {
     fn add_message(&mut self, core: &Core, header: &Header, args: &Args<'_>) -> Option<()> {
         let publisher = match is_sharded(header.command()) {
             true => owner_of(core, key_slot(args[1]))?,
-            false => self.all.slots.first().map_or(header.session.core, |used| used.core),
+            false => match self.all.slots.first() {
+                Some(used) => used.core,
+                None => *self.writer.get_or_insert(header.session.core),
+            },
         };
         let cores = distinct(core.shared.subscribers(args[1]).chain([publisher]));
         for core_index in &cores {

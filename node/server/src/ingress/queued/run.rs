@@ -11,9 +11,10 @@ use crate::core::Core;
 use crate::eviction::make_room;
 use crate::exec::admission;
 use crate::ingress::cross_core::serves_settled;
+use crate::ingress::deferred::answer_pipelines;
 use crate::ingress::forwarded::run_commands;
 use crate::ingress::queued::transaction::run_piece;
-use crate::mesh::gates::{Admits, Promise};
+use crate::mesh::gates::{Admits, Piece, Promise};
 use crate::pubsub;
 
 /// Which pieces could run now without harm. Whatever lowers this must close the gate first.
@@ -114,7 +115,7 @@ pub fn run_pieces(core: &mut Core, count: u64) {
     }
     while let Some(mut piece) = core.mesh.gates_mut().next_piece(count) {
         probe::require(|| can_run(core) >= piece.needs, "a gate keeps its promise");
-        if piece.tickets.aof.is_some() || piece.tickets.stream.is_some() {
+        if piece.tickets.has_any() {
             core.propagation.unsettled_mut().begin();
         }
         if let Some((session, reply_seq)) = piece.reply_to {
@@ -122,10 +123,9 @@ pub fn run_pieces(core: &mut Core, count: u64) {
         } else if piece.is_posted() {
             pubsub::deliver_posted(core, &piece.frames);
         } else {
-            base::prefetch::bytes(&piece.frames);
-            run_commands(core, &piece.frames, true);
+            run_pipelines(core, &mut piece);
         }
-        if piece.needs == Admits::Writes {
+        if piece.needs == Admits::Writes && piece.reply_to.is_some() {
             probe::mark(Mark::QueuedTransactionWrites);
             // A client that needs the lock stays due, for the event loop.
             serve_local_waiters(core);
@@ -136,4 +136,17 @@ pub fn run_pieces(core: &mut Core, count: u64) {
     core.telemetry.timer().stop();
     core.telemetry.resume_request(interrupted);
     core.clients.give_buffer(reply.into_buffer());
+}
+
+/// Runs the commands of pipelines. There are none if the piece only ties this core's logs to others.
+fn run_pipelines(core: &mut Core, piece: &mut Piece) {
+    base::prefetch::bytes(&piece.frames);
+    if piece.tickets.has_any() {
+        probe::mark(Mark::PipelineIsTied);
+        core.propagation.share_pipelines();
+    }
+    answer_pipelines(core, piece, |core, frames| run_commands(core, frames, true));
+    if piece.tickets.has_any() {
+        core.seal_share(&piece.tickets);
+    }
 }

@@ -102,15 +102,14 @@ fn run_whole(core: &mut Core, piece: &Piece, first: &Header, reply: &mut Reply) 
 
 /// Runs the commands of a piece as one batch.
 fn run_steps(core: &mut Core, piece: &Piece, reply: &mut Reply) {
-    let is_shared = piece.tickets.aof.is_some() || piece.tickets.stream.is_some();
+    let is_shared = piece.tickets.has_any();
     core.begin_batch();
     let (mut frames, mut words) = (&piece.frames[..], Words::new());
     while !frames.is_empty() {
         let (before, header) = (frames.len(), frame::read_request_into(&mut frames, &mut words));
         let (command, args) = (header.command(), &Args::new(&words));
         reply.proto = header.proto;
-        // In these frames, `reply_seq` is the position of the command in its transaction.
-        core.propagation.set_step(is_shared.then_some(header.reply_seq.into()));
+        core.propagation.set_step(is_shared.then_some(header.step.into()));
         core.telemetry.begin_request(before - frames.len());
         let (mark, slot) = (reply.mark(), slot_of(command, args));
         if is_message(command) {

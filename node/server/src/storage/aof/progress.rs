@@ -140,7 +140,7 @@ impl AofProgress {
                     let board = &self.boards[usize::from(*owner)];
                     board.merged.fetch_add(1, SeqCst);
                     if board.is_waiting.swap(false, SeqCst) && *owner != core {
-                        waiting.add(&CoreSet::from_iter([*owner]));
+                        waiting.extend([*owner]);
                     }
                 }
             };
