@@ -1,11 +1,9 @@
 //! Keeps the writes of a connection in their order in the AOFs and in the stream of the process, even if it sends them
 //! without waiting for replies.
 //!
-//! The log of one core has that order anyway. While the last write of a client is not settled, the next one can go to another
-//! core in two ways:
-//!
-//! - Through the gates, it is *tied* to the core of the last one: both log a share of one ticket, even an empty one.
-//! - In any other way, it waits until the last one is settled.
+//! The log of one core has that order anyway. While the last write of a client is not settled, one on another core is *tied*
+//! to it: both cores log a share of one ticket, even an empty one. A request that does not pass the gates itself comes behind a
+//! ticket without commands. If the gates refuse that, it waits until the last write is settled.
 
 use std::collections::VecDeque;
 
@@ -18,7 +16,7 @@ use crate::client::held_replies::Receipt;
 use crate::client::pause::MAY_WRITE;
 use crate::client::transaction::Transaction;
 use crate::core::Core;
-use crate::ingress::{Ingress, Path};
+use crate::ingress::{Ingress, Path, queued};
 use crate::process::session::SessionId;
 
 /// The clients that wait for the logs of this core.
@@ -90,12 +88,14 @@ pub(super) fn may_write(client: &Client, command: CommandRef) -> bool {
         || command.cross_core == CrossCore::Exec && client.transaction().is_some_and(Transaction::has_writes)
 }
 
-/// Whether a write may go to `writer` without a tie. If not, it is postponed.
+/// Has a write that goes to `writer` past the gates follow the earlier ones of its client. Returns false if it is postponed.
 #[inline]
 pub(super) fn follows_earlier(core: &mut Core, client: &mut Client, writer: u16) -> bool {
     // A sibling passes a command on if its key has moved.
-    let may_hop = || writer != core.env.index() && core.env.process().any_core_holds_writes();
-    let follows = predecessor(core, client).is_none_or(|last| last == writer && !may_hop());
+    let may_hop = |core: &Core| writer != core.env.index() && core.env.process().any_core_holds_writes();
+    let follows = predecessor(core, client).is_none_or(|last| {
+        !may_hop(core) && (last == writer || !client.awaits_commands() && queued::tie(core, [last, writer]))
+    });
     match follows {
         true => client.note_writer(writer),
         false => core.ingress.await_logs(client),

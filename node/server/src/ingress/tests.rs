@@ -430,3 +430,27 @@ fn no_pipeline_waits_at_the_gate_of_a_suspended_script() {
     assert!(pair.exchange().starts_with("-BUSY"));
     assert_eq!(pair.cores[1].mesh.gates().queued(), 0);
 }
+
+#[test]
+fn only_writes_that_change_cores_tie_the_logs_and_none_waits_for_them() {
+    for (pipeline, tickets, own_keys) in [
+        (&["INCR a", "GET b", "INCR d"][..], 0, ":0"),
+        (&["INCR b", "GET a", "INCR c"], 0, ":2"),
+        (&["INCR a", "INCR b", "INCR d"], 1, ":1"),
+        (&["INCR b", "INCR a"], 1, ":1"),
+        (&["INCR a", "MSETNX b 1 c 1"], 1, ":2"),
+    ] {
+        let mut pair = Pair::with_open_gates();
+        for core in &mut pair.cores {
+            let mut config = core.env.config().clone();
+            config.persistence.appendonly = true;
+            core.apply_config(core.env.config_version(), config);
+            core.update_gate();
+        }
+        pair.send_pipeline(pipeline);
+        submit_pipelines(&mut pair.cores[0]);
+        pair.cores[0].run_queued_pieces();
+        assert_eq!(pair.cores[0].mesh.gates().next_ticket() - 1, tickets, "{pipeline:?}");
+        assert_eq!(pair.key_counts()[0], own_keys, "{pipeline:?}");
+    }
+}

@@ -19,6 +19,7 @@ use base::key_slot;
 use base::probe::{self, Mark};
 use commands::Args;
 use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Run, ServerCommand};
+pub(super) use outbox::tie;
 pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
 use runtime::clock::TscInstant;

@@ -67,6 +67,13 @@ impl Batch {
     }
 }
 
+/// Ties the logs of two `cores`, behind all that is queued for them. Returns whether their gates have admitted that.
+pub(in crate::ingress) fn tie(core: &mut Core, cores: [u16; 2]) -> bool {
+    let is_tied = Batch { tied: CoreSet::from_iter(cores), step: 1, ..Batch::default() }.queue(core);
+    core.run_queued_pieces();
+    is_tied
+}
+
 /// The commands that have no place at the gates yet.
 #[derive(Default)]
 pub struct Outbox {
