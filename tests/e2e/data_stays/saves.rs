@@ -128,6 +128,31 @@ fn the_first_directory_has_all_writes_during_further_changes_of_dir() {
 }
 
 #[test]
+fn a_new_directory_has_the_nodes_and_their_slots_as_soon_as_it_is_set() {
+    let mut server = Server::start(2, &["--appendonly", "yes", "--enable-protected-configs", "yes"]);
+    server.move_slot("a", 1, 0);
+    expect(&mut server.client(), "SET a 1", "+OK");
+    let ids = server.process.node_ids(2);
+    for name in ["first", "second", "third"] {
+        let dir = server.process.folder.join(name).display().to_string();
+        fs::create_dir(&dir).unwrap();
+        expect(&mut server.client(), &format!("CONFIG SET dir {dir}"), "+OK");
+        server.crash_and_restart(&["--dir", &dir]);
+        assert_eq!(server.process.node_ids(2), ids);
+        expect(&mut server.core(0), "GET a", "1");
+    }
+}
+
+#[test]
+fn a_reload_of_the_aof_does_not_drop_the_writes_of_its_transaction() {
+    let server = Server::start(2, &["--appendonly", "yes"]);
+    for (mut client, key) in [(server.core(0), "c"), (server.client_on(0), "a"), (server.client_on(0), "b")] {
+        expect(&mut client, &format!("MULTI;SET {key} 1;DEBUG LOADAOF;EXEC"), "*[+OK, -ERR");
+        expect(&mut client, &format!("GET {key}"), "1");
+    }
+}
+
+#[test]
 fn dir_cannot_go_back_to_an_aof_that_was_never_finished() {
     let (server, dir) = with_slow_rewrites();
     let mut client = server.client();

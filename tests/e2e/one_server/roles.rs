@@ -322,3 +322,28 @@ fn a_replica_that_is_promoted_before_it_has_an_aof_does_not_return_as_a_master_w
         wait_until("it has all keys", || server.client().line("DBSIZE") == size);
     }
 }
+
+#[test]
+fn the_mark_of_an_early_promotion_must_be_written_and_follows_the_files() {
+    let master = Server::start(1, &[]);
+    expect(&mut master.client(), "DEBUG POPULATE 1000", "+OK");
+    let mut server = Server::start(1, &["--appendonly", "yes", "--enable-protected-configs", "yes"]);
+    let (mut client, [mark, dir]) =
+        (server.client(), ["appendonlydir.promoted", "new"].map(|name| server.process.folder.join(name)));
+    expect(
+        &mut client,
+        &format!("CONFIG SET rdb-key-save-delay 100000;REPLICAOF 127.0.0.1 {}", master.ingress),
+        "+OK",
+    );
+    wait_until("the link is up", || client.info("master_link_status") == "up");
+    std::fs::create_dir(&mark).unwrap();
+    expect(&mut client, "REPLICAOF NO ONE", "-MISCONF");
+    std::fs::rename(&mark, &dir).unwrap();
+    let dir = dir.display().to_string();
+    expect(&mut client, &format!("REPLICAOF NO ONE;CONFIG SET dir {dir}"), "+OK");
+    server.process.kill();
+    for cores in ["1", "2"] {
+        let log = server.process.restart(&["--dir", &dir, "--cores", cores]).unwrap_err();
+        assert!(log.contains("promoted before its AOF was complete"), "{log}");
+    }
+}

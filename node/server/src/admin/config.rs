@@ -179,11 +179,12 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
                     Aof::check_destination(Path::new(&dir)).map_err(failed)?;
                 }
                 config.general.dir = dir.clone();
-                if dir != old.general.dir {
-                    check_finished(&config, process).map_err(failed)?;
-                }
                 let names = process.cores().iter().filter_map(|place| place.folder_name());
                 folders::make(Path::new(&dir), names).map_err(failed)?;
+                if dir != old.general.dir {
+                    check_finished(&config, process).map_err(failed)?;
+                    folders::new_dir::copy_state(process, old, &config).map_err(failed)?;
+                }
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
             }
             "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),

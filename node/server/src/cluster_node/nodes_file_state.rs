@@ -8,7 +8,7 @@
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{io, mem};
 
 use base::NodeId;
@@ -61,8 +61,8 @@ pub struct NodesFile {
     saved: u64,
     /// Whether the last write failed.
     failing: bool,
-    /// The identity of `nodes.conf`, if it was needed since the file was replaced.
-    identity: Option<u64>,
+    /// The path and the identity of `nodes.conf`, if that was needed since the file was replaced.
+    identity: Option<(PathBuf, u64)>,
     /// The number of the last state that was written beside `nodes.conf`.
     last_number: u64,
     /// Whether the last command that changed the cluster is SETSLOT, and `nodes.conf` was not replaced since.
@@ -135,8 +135,9 @@ impl NodesFile {
 
     /// Writes `state` beside `nodes_conf`, without fsync.
     pub(super) fn write_unsynced(&mut self, nodes_conf: &Path, state: &str) -> io::Result<()> {
-        let present =
-            *self.identity.get_or_insert_with(|| quick::names_of(nodes_conf).unwrap_or_default()[0]);
+        self.identity.take_if(|(path, _)| path != nodes_conf);
+        let identify = || (nodes_conf.to_owned(), quick::names_of(nodes_conf).unwrap_or_default()[0]);
+        let present = self.identity.get_or_insert_with(identify).1;
         let coming = if let Some(FsyncStep::Content(_, checksum)) = self.step { checksum } else { present };
         self.last_number += 1;
         self.quick_file.write(nodes_conf, quick::encode([present, coming], self.last_number, state))

@@ -1,7 +1,6 @@
 //! `group.conf`, which has the format of `nodes.conf`. As there, packets wait until what they announce is on disk.
 
 use std::io;
-use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use cluster::{Cluster, LinkId, Save, Write};
@@ -14,18 +13,15 @@ use crate::core::Core;
 use crate::group::drive::member;
 use crate::group::member::cluster_config;
 use crate::process::CoreLocation;
+use crate::process::folders::group_file;
 use crate::process::own_address;
 use crate::storage::folders;
 use crate::storage::folders::cluster_state::cluster_random;
 
-pub(super) fn path(config: &Config) -> PathBuf {
-    Path::new(&config.general.dir).join("group.conf")
-}
-
 /// At a start: a member stays one without the directive. It would otherwise take writes beside the master.
 pub fn adopt_layout(config: &mut Config) {
-    if !config.is_replicated() && path(config).exists() {
-        notice!("Using cluster-layout replicated, because {} exists.", path(config).display());
+    if !config.is_replicated() && group_file(config).exists() {
+        notice!("Using cluster-layout replicated, because {} exists.", group_file(config).display());
         config.ringmaster.cluster_layout = Layout::Replicated;
     }
 }
@@ -41,7 +37,7 @@ pub(super) fn check(config: &Config, first: &Cluster, cores: usize) -> Result<()
         () if config.main_port() == 0 => "port or tls-port for the cluster bus",
         () if first.nodes().count() > cores => "a process that is not part of a sharded cluster",
         () if !has_all_slots(first) => "a process whose cores are masters and serve all slots",
-        () => return folders::lock(&path(config)),
+        () => return folders::lock(&group_file(config)),
     };
     Err(format!("cluster-layout replicated needs {lack}"))
 }
@@ -60,7 +56,7 @@ pub(super) fn new_cluster(config: &Config, first: &CoreLocation, now: u64) -> Cl
 
 /// At a start: the state machine of the group, if the layout has one.
 pub fn load(config: &Config, first: &CoreLocation, cores: &[Cluster]) -> Result<Option<Cluster>, String> {
-    let (is_witness, path, now) = (config.ringmaster.cluster_witness, path(config), clock::unix_ms());
+    let (is_witness, path, now) = (config.ringmaster.cluster_witness, group_file(config), clock::unix_ms());
     if !config.is_replicated() {
         return if is_witness {
             Err("cluster-witness needs cluster-layout replicated".into())
@@ -103,7 +99,7 @@ pub(super) fn sync(core: &mut Core) {
 
 fn begin(core: &mut Core, write: Write) {
     if write == Write::Synced {
-        let (path, text) = (path(core.env.config()), member(core).cluster.nodes_conf());
+        let (path, text) = (group_file(core.env.config()), member(core).cluster.nodes_conf());
         core.spawn(async move |core| {
             let outcome = folders::replace_file(&path, text.as_bytes()).await;
             end(&mut core.borrow_mut(), outcome);

@@ -16,6 +16,7 @@ use crate::group::member::Duty;
 use crate::group::{file, switch};
 use crate::ingress::follow::{BUSY, is_any_core_busy};
 use crate::mesh::sized_message::Parcel;
+use crate::process::folders::group_file;
 use crate::replication::process::Address;
 
 /// The reply to a command that would change the role of the process or of a core behind the back of the group.
@@ -97,7 +98,7 @@ fn found(core: &mut Core) -> CommandResult {
     let mut cluster = file::new_cluster(config, core.env.location(), now);
     cluster.set_contribution(Contribution::Data);
     cluster.form_group(1, source.clone(), now);
-    write_atomically(&file::path(config), cluster.nodes_conf().as_bytes())
+    write_atomically(&group_file(config), cluster.nodes_conf().as_bytes())
         .map_err(|e| Error::text(format!("ERR group.conf cannot be written: {e}")))?;
     drive::begin(core, cluster);
     let member = member(core);

@@ -24,6 +24,11 @@ pub fn cluster_file(config: &Config, location: &CoreLocation) -> PathBuf {
     folder(config, location).join(name)
 }
 
+/// The state file of the member of a group.
+pub fn group_file(config: &Config) -> PathBuf {
+    Path::new(&config.general.dir).join("group.conf")
+}
+
 /// Opens the folder `dir` and locks it until it is closed: several processes may share it, and start together.
 ///
 /// # Errors

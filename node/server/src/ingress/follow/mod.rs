@@ -50,7 +50,7 @@ pub const BUSY: Error =
 /// Within a cross-core transaction: follows the server at `address` from now on, or none.
 ///
 /// # Errors
-/// Keys of the master would belong to other processes, or a script is running.
+/// Keys of the master would belong to other processes, a script is running, or the disk fails.
 pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
     let follows = shared(core, |shared| shared.master()).is_some();
     let has_replica =
@@ -66,7 +66,7 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
     match &address {
         Some((name, port)) => notice!("REPLICAOF {name}:{port} enabled"),
         None => {
-            storage::note_promotion(core);
+            storage::note_promotion(core)?;
             notice!("PRIMARY MODE enabled");
         }
     }

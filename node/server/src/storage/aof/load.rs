@@ -76,6 +76,9 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
         return Err("The append only file may lack commands after a failed fsync".into());
     }
     // The keys are deleted next: commands that are not in the file would be lost.
+    if core.propagation.has_writes() {
+        return Err("The append only file lacks the writes of this transaction".into());
+    }
     if !core.aof.write() {
         return Err("The append only file cannot be written".into());
     }

@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use commands::{CommandResult, Error};
 use config::{durable, reason};
 use recovery::{DataFiles, Operation, TEMPORARY, entries, name_of};
 use runtime::executor;
@@ -121,13 +122,20 @@ impl Replacement {
 
 /// Call this while all cores are held, when a replica becomes a master. A start would go back to the files from before its last
 /// full synchronization, and its replicas would follow it there.
-pub fn note_promotion(core: &mut Core) {
+///
+/// # Errors
+/// The mark cannot be written, so it must stay a replica.
+pub fn note_promotion(core: &mut Core) -> CommandResult {
     let is_exposed = |core: &mut Core| core.env.config().persistence.appendonly && !core.aof.is_in_force();
     if core.on_cores(&core.all_cores(), is_exposed).contains(&true)
         && let Err(e) = durable::write_atomically(&all_files(&core.env)[0].promotion_mark(), b"")
     {
-        warning!("Failed to note that the AOF is incomplete: {}", reason(&e));
+        return Err(Error::text(format!(
+            "MISCONF The AOF is incomplete, and its directory cannot be written: {}. Repair the disk, or turn appendonly off.",
+            reason(&e)
+        )));
     }
+    Ok(())
 }
 
 /// Takes back [`note_promotion`], because all cores have their AOFs.

@@ -17,8 +17,8 @@ const IN_THE_WAY: &str = "the files of the first core are being moved there";
 
 /// Moves the files, except those whose place is taken.
 fn move_files(from: &DataFiles, to: &DataFiles) -> Result<(), String> {
-    let notes = [from, to].map(DataFiles::note);
-    let moves = from.all().into_iter().zip(to.all()).chain([(&notes[0], &notes[1])]);
+    let [notes, new_notes] = [from, to].map(|files| [files.note(), files.promotion_mark()]);
+    let moves = from.all().into_iter().zip(to.all()).chain(notes.iter().zip(&new_notes));
     moves.filter(|(from, to)| from.exists() && !to.exists()).try_for_each(|(from, to)| rename(from, to))
 }
 

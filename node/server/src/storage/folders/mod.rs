@@ -6,11 +6,13 @@
 //! - `files`: moves the data files of the first core.
 //! - `resize`: a start with another port or fewer cores.
 //! - `cluster_state`, `first_start`: the `nodes.conf` of all cores. Those of new cores are written all or none.
+//! - `new_dir`: the files that follow CONFIG SET dir at once.
 //! - `unread`: the files that a start does not load.
 
 pub mod cluster_state;
 mod files;
 mod first_start;
+pub mod new_dir;
 pub mod resize;
 pub mod unread;
 
