@@ -325,7 +325,8 @@ fn core_main(
 
 /// Loads a core's data from its files. The last core to finish logs that the server is ready.
 async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) {
-    let is_current = storage::load_data(&core, source).await;
+    let loaded = storage::load_data(&core, source).await;
+    let is_current = loaded == storage::Loaded::Current;
     let is_last = {
         let core = &mut *core.borrow_mut();
         core.data
@@ -343,7 +344,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         if is_current {
             core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now);
         } else if !imports {
-            core.cluster.snapshot_loaded(offset, now);
+            core.cluster.snapshot_loaded(if loaded == storage::Loaded::AtOffset { offset } else { 0 }, now);
         }
         core.shared.group.note_load(is_current);
         core.settle_loaded_aof();

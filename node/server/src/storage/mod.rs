@@ -34,7 +34,7 @@ pub use snapshots::{
     slots_where, snapshot_file,
 };
 pub use staged_load::{StagedLoad, StagedPart};
-pub use startup::load_data;
+pub use startup::{Loaded, load_data};
 pub use streams::read_whole;
 
 pub use self::aof::barrier::secure_aofs;

@@ -25,7 +25,7 @@ use crate::process::env::Env;
 use crate::process::settings::rdb_family;
 use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy};
 use crate::storage::load_options::{
-    ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
+    CONFIG_EPOCH, ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
 use crate::writes::flush_all;
 
@@ -46,6 +46,7 @@ pub struct StagedLoad {
     /// The replication ID and offset that the snapshot belongs to.
     stream: (Option<Id>, Option<u64>),
     is_inexact: bool,
+    config_epoch: Option<u64>,
     /// The database that is selected there.
     stream_db: DbIndex,
     /// Migrating and importing slots, as the cluster state machine writes them.
@@ -103,6 +104,7 @@ impl StagedLoad {
             origin: Family::default(),
             stream: (None, None),
             is_inexact: false,
+            config_epoch: None,
             stream_db: 0,
             open_slots: String::new(),
             counts: KeyCounts::default(),
@@ -148,6 +150,11 @@ impl StagedLoad {
     /// Whether its keys may differ from those that a replica has at that position.
     pub fn is_inexact(&self) -> bool {
         self.is_inexact
+    }
+
+    /// The config epoch of the node that has saved it, if it tells.
+    pub fn config_epoch(&self) -> Option<u64> {
+        self.config_epoch
     }
 
     /// The database in which the replication stream goes on.
@@ -244,6 +251,7 @@ impl StagedLoad {
             name if name == rdb::file::REPL_ID.as_bytes() => self.stream.0 = Id::parse(text),
             name if name == rdb::file::INEXACT.as_bytes() => self.is_inexact = true,
             name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),
+            name if name == CONFIG_EPOCH.as_bytes() => self.config_epoch = shown.parse().ok(),
             b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
             b"repl-offset" => self.stream.1 = shown.parse().ok(),
             _ => {}

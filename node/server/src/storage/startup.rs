@@ -18,17 +18,29 @@ use crate::storage::rdb::load::read_file;
 use crate::storage::rdb::ownership::foreign_slots;
 use crate::storage::{ExistingKeys, rdb_file};
 
-/// Returns whether it has loaded an AOF that was getting its writes until the end. Ends the process if a file cannot be used.
-pub async fn load_data(core: &RefCell<Core>, source: Source) -> bool {
+/// How the loaded data compares with that of the replicas.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Loaded {
+    /// It is an AOF that was getting its writes until the end.
+    Current,
+    /// Its replication offset tells.
+    AtOffset,
+    /// The node may have been a replica since it has saved it. After a full synchronization, offsets count another history.
+    OfEarlierEpoch,
+}
+
+/// Loads the files of a core. Ends the process if one cannot be used.
+pub async fn load_data(core: &RefCell<Core>, source: Source) -> Loaded {
     let appendonly = core.borrow().env.config().persistence.appendonly;
     let reads_aof = source == Source::Aof;
     // The rings of the cores come first: a storage thread needs locked memory too, but can do without.
     wait_for_siblings(core).await;
-    if reads_aof {
+    let loaded = if reads_aof {
         load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
+        Loaded::AtOffset
     } else {
-        load_rdb_file(core).await;
-    }
+        load_rdb_file(core).await
+    };
     let author = core.borrow().aof.author.clone();
     let gathered = gather_slots(core, author).await;
     // A new one begins with the keys of the RDB files.
@@ -47,7 +59,7 @@ pub async fn load_data(core: &RefCell<Core>, source: Source) -> bool {
     if is_outdated || !foreign_slots(&core.borrow()).is_empty() {
         core.borrow_mut().aof.set_loaded_mark(None);
     }
-    reads_aof && !is_outdated
+    if reads_aof && !is_outdated { Loaded::Current } else { loaded }
 }
 
 /// Writes the keys to the AOF. A failure is logged, and the file that they came from is kept.
@@ -58,13 +70,15 @@ async fn rewrite_aof(core: &RefCell<Core>) {
     }
 }
 
-async fn load_rdb_file(core: &RefCell<Core>) {
+async fn load_rdb_file(core: &RefCell<Core>) -> Loaded {
     core.borrow_mut().saves.is_loaded = true;
     let path = rdb_file(&core.borrow().env);
-    let Some(file) = read_file(core, &path, None).await else { return };
+    let Some(file) = read_file(core, &path, None).await else { return Loaded::AtOffset };
     let core = &mut *core.borrow_mut();
     let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
     let is_inexact = file.staged().is_inexact();
+    let is_earlier =
+        file.staged().config_epoch().is_some_and(|epoch| epoch < core.cluster.myself().config_epoch);
     file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
     restore_loaded_position(core, db, position);
     if is_inexact {
@@ -72,6 +86,7 @@ async fn load_rdb_file(core: &RefCell<Core>) {
         probe::mark(Mark::StartLoadsInexactSnapshot);
         core.replication.change_id();
     }
+    if is_earlier { Loaded::OfEarlierEpoch } else { Loaded::AtOffset }
 }
 
 /// Tells replication which database the stream had selected when the loaded RDB file was saved, and its ID and

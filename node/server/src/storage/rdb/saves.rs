@@ -27,6 +27,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::migration;
 use crate::process::env::Env;
 use crate::process::folders;
+use crate::storage::load_options::CONFIG_EPOCH;
 use crate::storage::rdb::commit::{Commits, Part, Plan, SaveOutcome};
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
 use crate::storage::rdb::ownership::{Claim, claim_of, has_keys_in, resolve_claims};
@@ -226,6 +227,7 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     core.saves.unschedule();
     let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
+    aux.push((CONFIG_EPOCH, core.cluster.myself().config_epoch.to_string().into_bytes()));
     let omits_keys =
         claim.arriving.iter().chain(claim.taken.iter()).any(|slot| has_keys_in(&core.data, slot));
     // DEBUG RELOAD saves within a transaction, whose writes are not in the stream yet.
