@@ -446,6 +446,7 @@ fn only_writes_that_change_cores_tie_the_logs_and_none_waits_for_them() {
             config.persistence.appendonly = true;
             core.apply_config(core.env.config_version(), config);
             core.update_gate();
+            core.mesh.pulses().beat(runtime::clock::unix_ms(), std::time::Duration::from_secs(1), true);
         }
         pair.send_pipeline(pipeline);
         submit_pipelines(&mut pair.cores[0]);
@@ -453,4 +454,18 @@ fn only_writes_that_change_cores_tie_the_logs_and_none_waits_for_them() {
         assert_eq!(pair.cores[0].mesh.gates().next_ticket() - 1, tickets, "{pipeline:?}");
         assert_eq!(pair.key_counts()[0], own_keys, "{pipeline:?}");
     }
+}
+
+#[test]
+fn a_pipeline_does_not_run_as_part_of_the_file_that_a_core_is_loading() {
+    let mut pair = Pair::with_open_gates();
+    pair.cores[1].loading.begin(1, 0);
+    pair.cores[1].update_gate();
+    pair.send_pipeline(&["SET a 1", "GET d"]);
+    submit_pipelines(&mut pair.cores[0]);
+    crate::writes::with_expired_keys(&mut pair.cores[1], commands::ExpiredKeys::Keep, |core| {
+        core.close_gate();
+        assert!(core.data.is_replaying() && core.mesh.gates().begun() == 1);
+    });
+    assert_eq!(pair.exchange().matches("-LOADING").count(), 2);
 }

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use base::probe::{self, Mark};
-use commands::table;
+use commands::{ExpiredKeys, table};
 use resp::{Proto, Reply};
 
 use crate::blocking::serve_local_waiters;
@@ -104,6 +104,13 @@ impl Core {
 /// Runs those of the first `count` pieces of this core that have not run. This never takes the coordinator lock.
 pub fn run_pieces(core: &mut Core, count: u64) {
     if !core.mesh.gates().has_pieces_up_to(count) {
+        return;
+    }
+    // A command from a file or a master has closed the gate. Clients must not pass LOADING and READONLY as it does.
+    if core.data.is_replaying() {
+        core.update_expired_keys_mode();
+        run_pieces(core, count);
+        core.data.set_expired_keys(ExpiredKeys::Keep);
         return;
     }
     let mut reply = Reply::with_buffer(core.clients.take_buffer(), Proto::default());
