@@ -220,12 +220,10 @@ impl Cluster {
                 self.assign_slot(slot, owner, keys_in_slot, now);
             }
         }
-        // Keys leave a migrating slot, so a node that forgot the migration could not find them. But resharding sends
-        // thousands of SETSLOT commands, and waiting for fsync on each would be too slow. As in Redis, only a crash of
-        // the machine can lose one, unless the configuration says that it must lose nothing.
-        // A master would also make its replicas forget it.
+        // Keys leave a migrating slot, so a node that forgot the migration could not find them, however long they had been in
+        // its AOF. The other steps can be repeated, and resharding sends too many to wait for an fsync of each.
         let opens = matches!(action, SetSlot::Migrating(_) | SetSlot::Importing(_));
-        self.save_later(self.config.syncs_set_slot || opens && self.config.has_aof && self.has_replicas());
+        self.save_later(self.config.syncs_set_slot || opens && self.config.has_aof);
         self.slots_changed(now);
         Ok(())
     }

@@ -376,8 +376,10 @@ impl Books {
             {
                 let write = &mut self.writes[*number];
                 let later = last.get(&write.sent.connection).copied().filter(|later| later > number);
-                write.logged_after =
-                    write.logged_after.or(later.filter(|_| write.adds() && write.is_to_ingress));
+                // An earlier loss was judged when the cluster last came to rest.
+                write.logged_after = write
+                    .logged_after
+                    .or(later.filter(|_| write.adds() && write.is_to_ingress && write.old_loss.is_none()));
             }
         }
     }

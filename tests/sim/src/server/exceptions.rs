@@ -174,16 +174,12 @@ impl Judge<'_> {
             return (has_second_fault && ends.clone().any(is_volatile)).then_some(SEVERAL_FAULTS);
         }
         match (moved.is_key_by_key, moved.is_between_processes) {
-            (false, false) => None,
+            (_, false) => None,
             (false, true) => {
                 let has_no_file = |end: &End| end.files.aof == Aof::Off && !self.setup.has_save_points;
                 faults.any(has_no_file).then_some(NOT_SAVED)
             }
             (true, true) => (faults.next().is_some() || history.has_resets).then_some(KEY_BY_KEY),
-            (true, false) => {
-                let is_unsynced = |end: &End| end.how == Ending::PowerCut && !self.setup.syncs_always;
-                faults.any(|end| end.files.aof == Aof::On && is_unsynced(end)).then_some(KEY_BY_KEY)
-            }
         }
     }
 

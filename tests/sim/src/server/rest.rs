@@ -175,7 +175,7 @@ pub async fn settle(world: &'static World) {
         (Vec::from_iter(verdicts), judge.library_loss())
     });
     for (write, verdict) in world.books.borrow_mut().writes.iter_mut().zip(verdicts) {
-        ((write.old_loss, write.old_tear), write.last_missed) = (verdict, None);
+        ((write.old_loss, write.old_tear), write.last_missed, write.logged_after) = (verdict, None, None);
         if write.outcome == Outcome::Applied {
             (write.replicated, write.replicas) = (Some(world.stamp()), usize::MAX);
         } else {

@@ -103,13 +103,20 @@ pub fn begin_migrate(
         // A client that follows an old ASK must not create them here again.
         core.cluster.note_interrupted_move(args.slot);
     }
+    let is_internal =
+        migrates_to_sibling(&core.cluster, args.slot) || moves_key_of_sibling(&core.cluster, true, args.slot);
     let job = Job { args, named, context, proto, awaits_replicas, sender, is_source };
     spawn_between_scripts(core, move |core| async move {
-        let outcome = transfer(&core, &job).await;
+        let mut outcome = transfer(&core, &job).await;
         let has_replicas = core.borrow().cluster.has_replicas();
         delete_arrived(&mut core.borrow_mut(), &job, &outcome);
         if has_replicas && !job.args.copy && !outcome.arrived.is_empty() {
             await_deletion(&core, &job).await;
+        }
+        // SETSLOT may follow. If only that survived a power failure, the keys would be in the AOF of the wrong core.
+        if is_internal && !job.args.copy && !outcome.arrived.is_empty() {
+            core.borrow_mut().resume_paused();
+            outcome.error = outcome.error.or(transfer::sync_aof(&core, &job).await.err());
         }
         end_migrate(&mut core.borrow_mut(), &job, outcome);
     });

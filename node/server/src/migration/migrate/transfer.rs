@@ -96,6 +96,12 @@ async fn sync_source(core: &RefCell<Core>, job: &Job) -> Result<(), Error> {
     if !job.is_source || job.args.copy {
         return Ok(());
     }
+    sync_aof(core, job).await?;
+    await_replicas(core, job).await.then_some(()).ok_or(NO_REPLICAS)
+}
+
+/// Waits until no power failure can undo what this core has written, or what that depends on.
+pub(super) async fn sync_aof(core: &RefCell<Core>, job: &Job) -> Result<(), Error> {
     let position = core.borrow_mut().aof.hurry();
     let synced = async {
         while core.borrow().aof.is_syncing_up_to(position) {
@@ -104,8 +110,7 @@ async fn sync_source(core: &RefCell<Core>, job: &Job) -> Result<(), Error> {
     };
     executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced)
         .await
-        .ok_or_else(|| io_error("syncing the append only file"))?;
-    await_replicas(core, job).await.then_some(()).ok_or(NO_REPLICAS)
+        .ok_or_else(|| io_error("syncing the append only file"))
 }
 
 /// An idle connection to the target, or a new one.
