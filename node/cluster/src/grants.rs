@@ -102,6 +102,12 @@ impl Cluster {
         self.slots.grants.push(Grant { slots, to, epoch, since: now, must_lapse });
     }
 
+    /// Called on a replica when `slot` comes back to its master. The move that took it away is over, although a replica
+    /// that was down has not seen the target's claim.
+    pub(crate) fn forget_grant(&mut self, slot: Slot) {
+        self.slots.grants.iter_mut().for_each(|grant| _ = grant.slots.remove(slot));
+    }
+
     /// Whether another node may still take `slot`.
     pub fn is_granted(&self, slot: Slot) -> bool {
         self.slots.grants.iter().any(|grant| grant.slots.contains(slot))

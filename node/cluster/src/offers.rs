@@ -81,6 +81,7 @@ impl Cluster {
     pub(crate) fn note_offer(&mut self, slot: Slot, from: NodeIndex, is_final: bool, now: u64) {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
+            self.forget_grant(slot);
             self.slots.offers.insert(slot, Offer { from, since: now, is_final, is_stored: false });
             self.offers_changed();
         }
