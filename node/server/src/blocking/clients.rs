@@ -318,6 +318,11 @@ impl BlockedClients {
             .is_some_and(|blocked| blocked.payload().is_none() && !blocked.is_copy() && !blocked.has_ended())
     }
 
+    /// Whether a sibling has served the wait of this client, and the reply has not arrived yet.
+    pub fn is_reply_due(&self, session: SessionId) -> bool {
+        self.get(session).is_some_and(Blocked::has_ended)
+    }
+
     /// The clients of which [`BlockedClients::can_unblock`] is true.
     pub fn waiting_for_keys(&self) -> Vec<SessionId> {
         self.sessions.keys().copied().filter(|session| self.can_unblock(*session)).collect()

@@ -127,7 +127,7 @@ impl Flusher {
             replication::fill_replica(core, index);
         }
         let now_ms = core.env.now_ms();
-        let Core { clients, held_replies, scheduler, .. } = core;
+        let Core { blocked, clients, held_replies, scheduler, .. } = core;
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {
             if client.has_to_send() {
@@ -138,7 +138,10 @@ impl Flusher {
             return;
         }
         client.send_or_hold(held_replies, ring, now_ms);
-        if client.closing() == Closing::AfterReply && client.is_answered() {
+        if client.closing() == Closing::AfterReply
+            && client.is_answered()
+            && !blocked.is_reply_due(client.session())
+        {
             match client.end_tls() {
                 true => client.start_send(ring, now_ms),
                 false => client.shut(),
