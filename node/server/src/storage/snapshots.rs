@@ -112,7 +112,8 @@ pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull
     let delayed = core.env.config().persistence.rdb_key_save_delay != 0;
     let written = image.progress().0;
     image.take(chunk, out);
-    while out.len() < end && start.elapsed() < SLICE && !image.is_done() {
+    // The delay follows each pull, and must not hit a core without keys whose thread was merely preempted.
+    while out.len() < end && (delayed || start.elapsed() < SLICE) && !image.is_done() {
         image.step(keys, if delayed { 1 } else { step });
         image.take(end - out.len(), out);
         if delayed && image.progress().0 > written {
