@@ -238,7 +238,7 @@ impl Journal {
         });
     }
 
-    /// Adds a batch to the share in pipelines. It stays a unit of its own, which `step` sorts among those of other cores.
+    /// Adds the batch of a pipelined command. It is atomic by itself, and `step` is its position among those of other cores.
     pub(super) fn add_step(&mut self, batch: &PropagationBatch, step: u64) {
         batch.read(PROCESS_REPLICAS, |parts, span| {
             allocator::uncounted(|| self.share.add_batch(parts, span, step));

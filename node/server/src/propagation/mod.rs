@@ -51,6 +51,27 @@ use crate::propagation::batch::{
 use crate::propagation::journal::Journal;
 use crate::propagation::unsettled::Unsettled;
 
+/// The position of the current command among those that other cores run for the same ticket.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Step {
+    /// No other core takes part.
+    #[default]
+    Alone,
+    /// The commands of all cores are applied in this order, and atomically.
+    InTransaction(u64),
+    /// They are applied in this order, one by one.
+    InPipeline(u64),
+}
+
+impl Step {
+    fn number(self) -> u64 {
+        match self {
+            Step::Alone => 0,
+            Step::InTransaction(number) | Step::InPipeline(number) => number,
+        }
+    }
+}
+
 /// Everything a core needs to propagate its writes.
 #[derive(Default)]
 pub struct Propagation {
@@ -65,10 +86,7 @@ pub struct Propagation {
     /// The commands for the replicas of the process.
     journal: Journal,
     unsettled: Unsettled,
-    /// Set while the commands belong to a share: their place in its transaction.
-    step: Option<u64>,
-    /// The share is that in pipelines, whose commands are ordered but not atomic.
-    is_pipelined: bool,
+    step: Step,
     /// The share has commands.
     has_share: bool,
     /// The database of the last command. A message goes there, which saves a SELECT.
@@ -130,26 +148,26 @@ impl Propagation {
     /// Has the commands to come belong to this step of a transaction on several cores, or to none.
     #[inline]
     pub fn set_step(&mut self, step: Option<u64>) {
-        (self.step, self.is_pipelined) = (step, false);
+        self.step = step.map_or(Step::Alone, Step::InTransaction);
     }
 
-    /// Has the commands to come belong to a share in pipelines, until the next [`Propagation::set_step`].
-    pub fn share_pipelines(&mut self) {
-        (self.step, self.is_pipelined) = (Some(0), true);
+    /// Has the commands to come belong to pipelines on several cores, until the next [`Propagation::set_step`].
+    pub fn begin_pipelines(&mut self) {
+        self.step = Step::InPipeline(0);
     }
 
-    /// Sets their step, if they belong to such a share.
+    /// Sets their step, if they belong to such pipelines.
     #[inline]
     pub fn set_pipeline_step(&mut self, step: u32) {
-        if self.is_pipelined {
-            self.step = Some(step.into());
+        if let Step::InPipeline(current) = &mut self.step {
+            *current = step.into();
         }
     }
 
-    /// Whether the commands belong to such a transaction now.
+    /// Whether the commands belong to a transaction or to pipelines on several cores.
     #[inline]
     pub fn is_sharing(&self) -> bool {
-        self.step.is_some()
+        self.step != Step::Alone
     }
 
     /// Whether that transaction has commands here.
@@ -197,7 +215,7 @@ impl Propagation {
         }
         if targets != 0 {
             self.last_db = db;
-            self.batch.add(db, words, targets | CHANGE | marks, self.step.unwrap_or(0));
+            self.batch.add(db, words, targets | CHANGE | marks, self.step.number());
         }
     }
 
@@ -290,13 +308,13 @@ impl Propagation {
     /// Moves the batch to the journal, after the other targets have read it.
     #[inline]
     pub fn finish_batch(&mut self) {
-        let Propagation { batch, journal, step, has_share, is_pipelined, .. } = self;
-        *has_share |= step.is_some() && batch.has_commands();
+        let Propagation { batch, journal, step, has_share, .. } = self;
+        *has_share |= *step != Step::Alone && batch.has_commands();
         match step {
             _ if !journal.is_on() => {}
-            Some(step) if *is_pipelined => journal.add_step(batch, *step),
-            Some(_) => journal.add_to_share(batch),
-            None => journal.add(batch),
+            Step::InPipeline(step) => journal.add_step(batch, *step),
+            Step::InTransaction(_) => journal.add_to_share(batch),
+            Step::Alone => journal.add(batch),
         }
         batch.clear();
     }
@@ -305,7 +323,7 @@ impl Propagation {
     pub fn add_for_process(&mut self, db: Option<DbIndex>, words: &[&[u8]]) {
         let Propagation { batch, step, last_db, .. } = self;
         let words = words.iter().copied().map(Segment::Bytes);
-        batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.unwrap_or(0));
+        batch.add(db.unwrap_or(*last_db), words, PROCESS_REPLICAS, step.number());
     }
 
     /// Adds the commands that recreate `entry`.

@@ -150,7 +150,7 @@ fn run_pipelines(core: &mut Core, piece: &mut Piece) {
     base::prefetch::bytes(&piece.frames);
     if piece.tickets.has_any() {
         probe::mark(Mark::PipelineIsTied);
-        core.propagation.share_pipelines();
+        core.propagation.begin_pipelines();
     }
     answer_pipelines(core, piece, |core, frames| run_commands(core, frames, true));
     if piece.tickets.has_any() {
