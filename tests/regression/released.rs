@@ -305,6 +305,14 @@ fn base_files_that_name_their_cores() {
     }
 }
 
+#[test]
+fn snapshots_with_a_config_epoch() {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/epochs", &[]);
+    for (core, line) in [(0, "GET b"), (1, "GET a")] {
+        assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "saved");
+    }
+}
+
 /// A replica of the process that was killed. Only the second core has logged the last write.
 #[test]
 fn logs_with_a_replication_offset() {
