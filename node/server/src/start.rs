@@ -103,6 +103,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
         is_bootstrapped_late,
     )?;
     let process = Arc::new(Process::new(random_id(), file, api, listeners, config.clone(), users, locations));
+    shared.locks.note(&process, &config);
     let has_pid_file = write_pid_file(&config.general.pidfile);
     notice!("Server initialized");
     let running = start_cores(&process, &config, setups, placement.seats())?;

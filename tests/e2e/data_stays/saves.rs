@@ -144,6 +144,35 @@ fn a_new_directory_has_the_nodes_and_their_slots_as_soon_as_it_is_set() {
 }
 
 #[test]
+fn a_change_of_dir_cannot_take_the_files_of_a_running_server() {
+    let [mut first, mut second] =
+        [(); 2].map(|()| server(1, &["--appendonly", "yes", "--enable-protected-configs", "yes"]));
+    let [home, new, renamed] =
+        ["", "new", "renamed"].map(|name| first.folder.join(name).display().to_string());
+    fs::create_dir(&new).unwrap();
+    assert_eq!([ask(&first, "SET a first"), ask(&second, "SET a second")], ["OK"; 2]);
+    for dir in [&home, &new] {
+        assert_eq!(ask(&first, &format!("CONFIG SET dir {dir}")), "OK");
+        let reply = ask(&second, &format!("CONFIG SET dir {dir}"));
+        assert!(reply.contains("is used by another server"), "{reply}");
+    }
+    second.kill();
+    assert!(second.restart(&["--dir", &new]).unwrap_err().contains("already used"));
+    // Its own locks are not in its way.
+    for dir in [&home, &renamed] {
+        wait_until("no rewrite runs", || first.info("aof_rewrite_in_progress") == "0");
+        if dir == &renamed {
+            fs::rename(&new, dir).unwrap();
+        }
+        assert_eq!(ask(&first, &format!("CONFIG SET dir {dir}")), "OK");
+    }
+    first.kill();
+    first.restart(&["--dir", &renamed]).unwrap();
+    serves(&first);
+    assert_eq!(ask(&first, "GET a"), "first");
+}
+
+#[test]
 fn a_reload_of_the_aof_does_not_drop_the_writes_of_its_transaction() {
     let server = Server::start(2, &["--appendonly", "yes"]);
     for (mut client, key) in [(server.core(0), "c"), (server.client_on(0), "a"), (server.client_on(0), "b")] {

@@ -183,6 +183,9 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
                 folders::make(Path::new(&dir), names).map_err(failed)?;
                 if dir != old.general.dir {
                     check_finished(&config, process).map_err(failed)?;
+                    // It may have joined a group since the start.
+                    core.shared.locks.note(process, old);
+                    core.shared.locks.take(process, &config).map_err(failed)?;
                     folders::new_dir::copy_state(process, old, &config).map_err(failed)?;
                 }
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;

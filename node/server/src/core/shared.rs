@@ -17,6 +17,7 @@ use crate::replication::process::ProcessReplication;
 use crate::search::cursors::Cursors;
 use crate::shutdown::Shutdown;
 use crate::storage::aof::progress::AofProgress;
+use crate::storage::folders::new_dir::OwnLocks;
 use crate::storage::rdb::commit::Commits;
 use crate::storage::rdb::gather::Offers;
 
@@ -40,6 +41,8 @@ pub struct Shared {
     pub memory: SharedMemory,
     /// The cursors of aggregations.
     pub cursors: Cursors,
+    /// The locks on the data directory.
+    pub locks: OwnLocks,
     /// The save that all cores take part in.
     pub commits: Commits,
     /// What the cores tell one another while they load their files.
@@ -66,6 +69,7 @@ impl Shared {
             indexes: SharedIndexes::default(),
             memory: SharedMemory::new(cores),
             cursors: Cursors::default(),
+            locks: OwnLocks::default(),
             commits: Commits::default(),
             offers: Offers::default(),
             aof_progress: Arc::new(AofProgress::new(cores)),

@@ -6,7 +6,7 @@
 //! - `files`: moves the data files of the first core.
 //! - `resize`: a start with another port or fewer cores.
 //! - `cluster_state`, `first_start`: the `nodes.conf` of all cores. Those of new cores are written all or none.
-//! - `new_dir`: the files that follow CONFIG SET dir at once.
+//! - `new_dir`: the locks and files that follow CONFIG SET dir at once.
 //! - `unread`: the files that a start does not load.
 
 pub mod cluster_state;

@@ -1,13 +1,63 @@
 //! Prepares the directory that CONFIG SET dir names, so that a start there finds the same nodes.
 
+use std::collections::BTreeSet;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 use config::{Config, durable, reason};
 use recovery::{DataFiles, quick};
+use runtime::allocator;
+use runtime::log::warning;
 
 use crate::process::Process;
 use crate::process::folders::{cluster_file, folder, group_file};
+use crate::storage::folders::{is_locked, lock, lock_file};
+
+/// The lock files that this process holds, by device and inode. It may return to a directory, even under another name, and
+/// `flock` does not tell its own locks from those of other processes.
+#[derive(Default)]
+pub struct OwnLocks(Mutex<BTreeSet<(u64, u64)>>);
+
+impl OwnLocks {
+    /// Notes the locks in the directory that the process uses.
+    pub fn note(&self, process: &Process, config: &Config) {
+        locked_files(process, config).for_each(|state| self.add(&state));
+    }
+
+    /// Locks the directory of `config`, as a start does. The AOF and the cluster state would replace those of a server that
+    /// runs there.
+    ///
+    /// # Errors
+    /// A message that names the file and the reason.
+    pub fn take(&self, process: &Process, config: &Config) -> Result<(), String> {
+        let missing = Vec::from_iter(locked_files(process, config).filter(|state| !self.has(state)));
+        // Before any lock, which would stay after the refusal.
+        if let Some(used) = missing.iter().find(|state| is_locked(state)) {
+            return Err(format!("{} is used by another server", used.display()));
+        }
+        missing.iter().try_for_each(|state| lock(state).map(|()| self.add(state)))
+    }
+
+    fn add(&self, state: &Path) {
+        let id = lock_id(state);
+        allocator::uncounted(|| self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(id));
+    }
+
+    fn has(&self, state: &Path) -> bool {
+        lock_id(state).is_some_and(|id| self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&id))
+    }
+}
+
+fn lock_id(state: &Path) -> Option<(u64, u64)> {
+    fs::metadata(lock_file(state)).ok().map(|file| (file.dev(), file.ino()))
+}
+
+fn locked_files(process: &Process, config: &Config) -> impl Iterator<Item = PathBuf> {
+    let states = process.cores().iter().map(|core| cluster_file(config, core));
+    states.chain(config.is_replicated().then(|| group_file(config)))
+}
 
 /// Copies the files that say who the cores are. Without them, a start would form a new cluster.
 ///
@@ -16,14 +66,16 @@ use crate::process::folders::{cluster_file, folder, group_file};
 pub fn copy_state(process: &Process, old: &Config, new: &Config) -> Result<(), String> {
     let paths = |config: &Config| -> Vec<PathBuf> {
         let first = DataFiles::of(config, &folder(config, &process.cores()[0]));
-        let states = process.cores().iter().map(|core| cluster_file(config, core));
-        states.chain([group_file(config), first.promotion_mark()]).collect()
+        [first.promotion_mark()].into_iter().chain(locked_files(process, config)).collect()
     };
-    for (from, to) in paths(old).iter().zip(paths(new)) {
-        // The old disk may be broken, and the server must be able to leave it.
-        if let Ok(content) = newest(from) {
-            durable::write_atomically(&to, &content)
-                .map_err(|e| format!("Can't write {}: {}", to.display(), reason(&e)))?;
+    // An absolute `cluster-config-file` stays where it is.
+    for (from, to) in paths(old).into_iter().zip(paths(new)).filter(|(from, to)| from != to) {
+        match newest(&from) {
+            Ok(content) => durable::write_atomically(&to, &content)
+                .map_err(|e| format!("Can't write {}: {}", to.display(), reason(&e)))?,
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            // The old disk may be broken, and the server must be able to leave it.
+            Err(e) => warning!("Can't copy {} to the new directory: {}", from.display(), reason(&e)),
         }
     }
     Ok(())
