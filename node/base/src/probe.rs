@@ -107,6 +107,8 @@ marks! {
     IngressWithholdsAsk,
     /// MIGRATE sends keys to a shard whose old master is not known as a replica yet.
     MigrateMeetsTwoMasters,
+    /// MIGRATE asks a process without replicas to sync the keys.
+    MigrateAwaitsTargetAof,
     /// The new owner of a slot takes another epoch, because the source has failed before it confirmed the move.
     ImportOutbidsUnheardSource,
     /// A migration or a pause takes the lock first, so that no script is halfway.
@@ -183,6 +185,8 @@ marks! {
     ScriptDelaysFailover,
     /// A script ends after its core has become a replica.
     ScriptOutlivesMaster,
+    /// A script that has written elsewhere goes on to a core that has become a replica meanwhile.
+    ScriptReachesDemotedCore,
     /// The rest of a request runs although the cluster is down by now.
     RequestOutlastsCluster,
 

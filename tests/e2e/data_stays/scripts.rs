@@ -123,6 +123,36 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
 }
 
 #[test]
+fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
+    let waits = "redis.call('INCR', KEYS[1]) repeat until redis.call('INFO', 'errorstats'):find('WRONGPASS')";
+    let ends = "redis.call('INCR', KEYS[2]) return redis.call('INCR', KEYS[1])";
+    let eval = |text: &str, second: &str| format!("EVAL \"{text}\" 2 a {second}");
+    let requests = [
+        (eval(&format!("{waits} {ends}"), "b"), "-UNBLOCKED"),
+        (format!("MULTI;{};{};EXEC", eval(waits, "b"), eval(ends, "b")), "*[-UNBLOCKED"),
+        // It never comes to the first core.
+        (eval(&format!("{waits} {ends}"), "d"), ":2"),
+    ];
+    for (core, (request, reply)) in
+        [0, 1].into_iter().flat_map(|core| requests.iter().map(move |one| (core, one)))
+    {
+        let (server, replica) = (Server::start(2, &QUICK), ringmaster(1, &["--enable-debug-command", "yes"]));
+        attach(&replica, &server.process);
+        wait_until("it knows both cores", || ask(&replica, "GET a").starts_with("MOVED"));
+        let (mut caller, mut other) = (server.client_on(core), server.core(1));
+        send(&mut caller, request);
+        wait_until("the script is suspended", || other.line("PING").text().starts_with("BUSY"));
+        assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+        wait_until("the first core is demoted", || server.process.log().contains("Connecting to PRIMARY"));
+        expect(&mut other, "AUTH nobody wrong", "-WRONGPASS");
+        let last = request.split(';').fold(String::new(), |_, _| next(&mut caller));
+        expect(&mut other, "GET a", "2");
+        assert!(last.starts_with(reply), "{request}: {last}");
+        same_data(&replica, &server.process);
+    }
+}
+
+#[test]
 fn a_shutdown_saves_all_of_it() {
     let mut server = Server::start(2, &[&QUICK[..], &["--save", "3600 1"]].concat());
     let mut script = Script::start(server.ingress, "PING", "2 a b", 0.5);

@@ -55,7 +55,7 @@ pub use cron::{abort_lost_full_sync, cron};
 pub use feed::{fill_replica, push_stream, replica_output_limit};
 pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;
-pub use role::{NO_REPLICAS, follow, unfollow};
+pub use role::{NO_REPLICAS, diverge, follow, unfollow};
 pub use stream::Stream;
 pub use synchronous::process::{Leader, ask_for_round, has_settled_replies};
 pub use synchronous::{

@@ -58,6 +58,13 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
     reconnect(core);
 }
 
+/// Has a replica synchronize in full, because its data is about to differ from that of its master.
+pub fn diverge(core: &mut Core) {
+    if let Some(master) = core.replication.upstream.as_ref().map(|upstream| &upstream.source.master) {
+        follow(core, master.host.clone(), master.port, true);
+    }
+}
+
 /// Stops following a master. This node's stream continues under a new replication ID.
 pub fn unfollow(core: &mut Core) {
     let Core { env, clients, replication, .. } = core;

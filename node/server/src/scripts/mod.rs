@@ -21,7 +21,7 @@
 //! - Slot migrations stand still on both sides (`spawn_between_scripts`).
 //! - A manual failover pauses writes only after the script. If the core is demoted without a pause, the script's client
 //!   gets an error, and the core synchronizes in full. Until then it can be read and saved, so a script that has written
-//!   there finishes its writes ([`Demotion`]).
+//!   on any core finishes its writes ([`Demotion`]).
 //! - A replica keeps what its master sends (`replication::apply`).
 
 mod confined;
@@ -66,7 +66,7 @@ pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::end_reservation;
 pub use crate::scripts::prepare::{run_script, script_of_sha};
 pub use crate::scripts::reach::Reach;
-pub use crate::scripts::resume::{DEMOTED, end_killed_script, run_slice, set_siblings_busy};
+pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
 use crate::telemetry::CommandRun;
@@ -91,6 +91,8 @@ const UNKILLABLE: Error = Error::new(
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demotion {
     None,
+    /// The script uses several cores, and has not written on this one. It still can, with [`outlive_master`].
+    Untouched,
     /// Neither the script nor its transaction had written there, and now they cannot.
     BeforeWrites,
     /// They may go on writing there. All of it will be overwritten.
@@ -321,13 +323,14 @@ impl Scripting {
         self.postponed_pause.take()
     }
 
-    /// Notes that this core has become a replica. That concerns a script on this core alone, and one that `has_written`
-    /// here.
+    /// Notes that this core has become a replica, and whether a suspended script `has_written` here.
     pub fn note_demotion(&mut self, has_written: bool) {
         if has_written {
             self.demotion = Demotion::AfterWrites;
         } else if self.running.as_ref().is_some_and(|running| !running.is_cross_core) {
             self.demotion = Demotion::BeforeWrites;
+        } else if self.is_busy() {
+            self.demotion = self.demotion.max(Demotion::Untouched);
         }
     }
 

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
+use crate::replication;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
 use crate::scripts::{
@@ -60,9 +61,7 @@ pub fn run_slice(core: &mut Core) {
         Ok(finished) => {
             let mut reply = Reply::new(proto);
             end_script(core, finished, &mut reply);
-            let cores = core.claimed_cores();
-            let demotions = core.on_cores(&cores, |core| core.scripting.demotion);
-            let demotion = demotions.into_iter().max().unwrap_or(Demotion::None);
+            let demotion = final_demotion(core, rest.as_ref().is_some_and(|rest| !rest.queue.is_empty()));
             if demotion != Demotion::None {
                 probe::mark(Mark::ScriptOutlivesMaster);
                 core.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
@@ -87,6 +86,32 @@ pub fn run_slice(core: &mut Core) {
         }
         (false, _) => {}
     }
+}
+
+/// Lets the suspended script use the slots that this core had until its demotion, at the price of a full synchronization. An
+/// error would end the script, and leave half of its writes on the cores that are still masters. Returns whether it may.
+pub fn outlive_master(core: &mut Core) -> bool {
+    if core.scripting.demotion == Demotion::Untouched && core.replication.is_replica() {
+        probe::mark(Mark::ScriptReachesDemotedCore);
+        core.scripting.demotion = Demotion::AfterWrites;
+        replication::diverge(core);
+    }
+    core.scripting.outlives_master()
+}
+
+/// At the end of a script: the demotion that its client must hear of. If its transaction `goes_on`, that may come to any core.
+fn final_demotion(core: &mut Core, goes_on: bool) -> Demotion {
+    let needs_all = goes_on && core.scripting.must_finish();
+    let demotions = core.on_cores(&core.claimed_cores(), |core| {
+        if needs_all {
+            outlive_master(core);
+        }
+        if core.scripting.demotion == Demotion::Untouched {
+            core.scripting.demotion = Demotion::None;
+        }
+        core.scripting.demotion
+    });
+    demotions.into_iter().max().unwrap_or(Demotion::None)
 }
 
 /// Tells the siblings that a script of this core's cross-core transaction is suspended, or has ended.

@@ -25,6 +25,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::migration;
 use crate::process::env::Env;
 use crate::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
+use crate::scripts::outlive_master;
 use crate::storage::LOADING;
 
 /// How many cores are asked for one key. The limit breaks a loop of cores that each take the other for the owner.
@@ -251,16 +252,14 @@ pub(super) fn locate(
     keys.iter().zip(slots).map(owner).collect()
 }
 
-/// The core that had `slot` until it became a replica, under the script that has written there.
+/// The core that had `slot` until it became a replica, under a script that has written.
 fn demoted_owner(core: &mut Core, question: Question, slot: Slot) -> Option<u16> {
     if question.demand.may_refuse {
         return None;
     }
     let cores = core.claimed_cores();
-    let answers = core.on_cores(&cores, |core| {
-        let Core { cluster, scripting, .. } = &*core;
-        scripting.outlives_master() && cluster.is_mine_or_my_masters(slot)
-    });
+    let answers =
+        core.on_cores(&cores, |core| core.cluster.is_mine_or_my_masters(slot) && outlive_master(core));
     cores.into_iter().zip(answers).find_map(|(core, is_owner)| is_owner.then_some(core))
 }
 
