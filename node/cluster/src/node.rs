@@ -260,6 +260,11 @@ impl Node {
         }
     }
 
+    /// Whether it runs Ringmaster, or has not told since this node started. `nodes.conf` does not record that.
+    pub fn may_be_ringmaster(&self) -> bool {
+        self.is_ringmaster || !self.has_sent_packet
+    }
+
     /// Whether it is a master.
     pub fn is_master(&self) -> bool {
         self.flags.has(Flags::MASTER)

@@ -41,6 +41,6 @@ impl Cluster {
         let is_mate = |other: &&Node| other.shard_id == node.shard_id && other.id != node.id;
         let has_mate =
             || self.nodes().find(is_mate).inspect(|_| probe::mark(Mark::MigrateMeetsTwoMasters)).is_some();
-        node.is_ringmaster && (!node.replicas.is_empty() || has_mate())
+        node.may_be_ringmaster() && (!node.replicas.is_empty() || has_mate())
     }
 }

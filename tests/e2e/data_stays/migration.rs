@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, ask, attach};
+use crate::nodes::{Implementation, all_agree, ask, attach};
+use crate::one_server::{Server, expect};
 use crate::slot_migration::{migrate, state};
 
 /// The slots of the hash tags `{b}` and `{a}`. The first of two nodes has `b`.
@@ -353,4 +354,24 @@ fn no_key_leaves_before_the_replicas_have_the_rest_of_its_transaction() {
     assert_eq!(count(&target, B), Value::Integer(0));
     replica.thaw();
     assert_eq!((migrate(30_000), count(&target, B)), (Value::ok(), Value::Integer(1)));
+}
+
+#[test]
+fn both_processes_sync_their_aofs_before_migrate_replies() {
+    let options = ["--appendonly", "yes", "--appendfsync", "no"];
+    let (source, ingress) = (Server::start(1, &options), free_ports(1));
+    let target = ringmaster(1, &[&options[..], &["--ingress-port", &ingress.to_string()]].concat());
+    ask(&target, &format!("CLUSTER MEET 127.0.0.1 {}", source.process.port));
+    all_agree(&[&source.process, &target]);
+    expect(&mut source.client(), "SET b 1;WAITAOF 1 0 1", "*[:0, :0]");
+    for (node, state, other) in
+        [(&target, "IMPORTING", &source.process), (&source.process, "MIGRATING", &target)]
+    {
+        assert_eq!(ask(node, &format!("CLUSTER SETSLOT {B} {state} {}", ask(other, "CLUSTER MYID"))), "OK");
+    }
+    expect(&mut source.core(0), &format!("MIGRATE 127.0.0.1 {} b 0 30000", target.port), "+OK");
+    // On the ingress, this covers the writes of all clients.
+    let synced =
+        [source.ingress, ingress].map(|port| Client::connect(port).line("WAITAOF 1 0 1").to_string());
+    assert_eq!(synced, ["*[:1, :0]"; 2]);
 }

@@ -193,6 +193,11 @@ impl Replication {
         }
     }
 
+    /// Whether `wait` is satisfied already. Once it has begun, it is looked at only after some progress, or by the cron.
+    pub fn has_reached(&self, cluster: &Cluster, aof: &Aof, wait: &Wait) -> bool {
+        self.progress(cluster, wait, self.synced_offset(aof)).satisfies(wait)
+    }
+
     /// The sessions whose waits are satisfied, timed out or hopeless, oldest first.
     fn finished_waits(&self, env: &Env, cluster: &Cluster, synced: Option<u64>) -> Vec<SessionId> {
         let is_over = |wait: &&Wait| {

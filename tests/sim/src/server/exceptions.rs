@@ -179,7 +179,10 @@ impl Judge<'_> {
                 let has_no_file = |end: &End| end.files.aof == Aof::Off && !self.setup.has_save_points;
                 faults.any(has_no_file).then_some(NOT_SAVED)
             }
-            (true, true) => (faults.next().is_some() || history.has_resets).then_some(KEY_BY_KEY),
+            (true, true) => {
+                let has_no_aof = |end: &End| end.files.aof != Aof::On || end.files.failing_since.is_some();
+                faults.any(has_no_aof).then_some(KEY_BY_KEY)
+            }
         }
     }
 

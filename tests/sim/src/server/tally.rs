@@ -50,7 +50,7 @@ exceptions! {
         SEVERAL_FAULTS: "faults of a master and its replica lose what is not on disk",
         NO_MEMBER_SURVIVES: "all in-sync nodes of a shard have lost their data",
         FORCED: "FORCE promotes a replica that is not in sync",
-        KEY_BY_KEY: "a crash before the keys that MIGRATE has moved are on disk",
+        KEY_BY_KEY: "a crash without a working AOF, before the keys that MIGRATE has moved are saved",
     }
     DELETES_STAY {
         OLD_COPY: "a crash brings back the copy of a key that MIGRATE has moved",

@@ -236,8 +236,12 @@ fn await_replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     };
     core.migration.migrate.senders.end(call.client.session());
     core.aof.hurry();
-    core.replication.begin_wait(wait);
-    call.client.block();
+    if core.replication.has_reached(&core.cluster, &core.aof, &wait) {
+        call.client.reply_mut().ok();
+    } else {
+        core.replication.begin_wait(wait);
+        call.client.block();
+    }
     Ok(())
 }
 

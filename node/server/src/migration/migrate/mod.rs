@@ -7,8 +7,8 @@
 //! - A value must not change while it is sent. Commands that would write such a key are held until the transfer is over
 //!   (`migrating_keys`). Then they run here or are redirected. Reads are still answered here, because no other node
 //!   serves the key before it is deleted here.
-//! - A failover of either node must not lose a key or bring it back. So a key is deleted only when the replicas of a
-//!   Ringmaster target have it, and writes to it are redirected only when the replicas of this node have the deletion.
+//! - A failover or a power failure must not lose a key or bring it back. So a key is deleted only when the replicas and the
+//!   AOF of a Ringmaster target have it, and writes to it are redirected only when those of this node have the deletion.
 //! - Large values are encoded in time slices and kept in chunks until they are sent.
 //! - MIGRATE is refused in transactions and scripts, which cannot wait.
 //!
@@ -29,8 +29,10 @@ use std::cell::RefCell;
 use std::time::Instant;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use bytes::Bytes;
-use cluster::Cluster;
+use cluster::{Cluster, Node};
+use commands::Error;
 use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
@@ -44,7 +46,7 @@ use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
 use crate::migration::migrate::senders::Senders;
-use crate::migration::migrate::transfer::{Outcome, transfer};
+use crate::migration::migrate::transfer::{Outcome, sync_aof, transfer};
 use crate::migration::replicas::replicas_reach;
 use crate::route::{migrates_to_sibling, moves_key_of_sibling};
 use crate::scripts::spawn_between_scripts;
@@ -71,9 +73,9 @@ struct Job {
     named: usize,
     context: ExecContext,
     proto: Proto,
-    /// Whether the target is asked to wait for its replicas.
-    awaits_replicas: bool,
-    /// This node, if that target is told from whom it gets the keys of a migrating slot.
+    /// Whether the target is asked to wait for its replicas and its AOF.
+    awaits_target: bool,
+    /// This node, if the target is told from whom it gets the keys of a migrating slot.
     sender: Option<NodeId>,
     /// Whether the keys leave a migrating slot, so that clients are sent to the target for them.
     is_source: bool,
@@ -95,48 +97,52 @@ pub fn begin_migrate(
     if !args.copy {
         core.shared.transit.begin(context.db, &args.keys);
     }
-    let awaits_replicas = !args.copy && has_target_with_replicas(&core.cluster, &args);
+    let has_replicated_target =
+        moves_to(&core.cluster, &args, |node| core.cluster.is_ringmaster_with_replicas(node));
+    // The AOF of a sibling is ordered with this one, and needs no fsync of its own.
+    let needs_target_aof = core.aof.is_recording()
+        && moves_to(&core.cluster, &args, |node| node.may_be_ringmaster() && node.core.is_none());
+    if needs_target_aof && !has_replicated_target {
+        probe::mark(Mark::MigrateAwaitsTargetAof);
+    }
+    let awaits_target = has_replicated_target || needs_target_aof;
     // `redis-cli --cluster fix` also has nodes send the keys of a slot that is no longer theirs.
     let is_source = core.cluster.serves(args.slot) && core.cluster.migrating_to(args.slot).is_some();
-    let sender = (awaits_replicas && is_source).then(|| core.cluster.my_id());
+    let sender = (has_replicated_target && is_source).then(|| core.cluster.my_id());
     if !args.copy && core.cluster.importing_from(args.slot).is_some() {
         // A client that follows an old ASK must not create them here again.
         core.cluster.note_interrupted_move(args.slot);
     }
-    let is_internal =
-        migrates_to_sibling(&core.cluster, args.slot) || moves_key_of_sibling(&core.cluster, true, args.slot);
-    let job = Job { args, named, context, proto, awaits_replicas, sender, is_source };
+    let is_in_cluster = moves_to(&core.cluster, &args, |_| true) || !core.cluster.serves(args.slot);
+    let job = Job { args, named, context, proto, awaits_target, sender, is_source };
     spawn_between_scripts(core, move |core| async move {
         let mut outcome = transfer(&core, &job).await;
-        let has_replicas = core.borrow().cluster.has_replicas();
         delete_arrived(&mut core.borrow_mut(), &job, &outcome);
-        if has_replicas && !job.args.copy && !outcome.arrived.is_empty() {
-            await_deletion(&core, &job).await;
-        }
-        // SETSLOT may follow. If only that survived a power failure, the keys would be in the AOF of the wrong core.
-        if is_internal && !job.args.copy && !outcome.arrived.is_empty() {
-            core.borrow_mut().resume_paused();
-            outcome.error = outcome.error.or(transfer::sync_aof(&core, &job).await.err());
+        if !job.args.copy && !outcome.arrived.is_empty() {
+            outcome.error = outcome.error.or(await_deletion(&core, &job, is_in_cluster).await.err());
         }
         end_migrate(&mut core.borrow_mut(), &job, outcome);
     });
 }
 
-/// Whether the keys go to a Ringmaster node that has replicas.
-fn has_target_with_replicas(cluster: &Cluster, args: &MigrateArgs) -> bool {
+/// Whether the keys leave for a node of the cluster that `matches`.
+fn moves_to(cluster: &Cluster, args: &MigrateArgs, matches: impl Fn(&Node) -> bool) -> bool {
     let named = cluster.nodes().filter(|node| {
         node.address.ip == args.host && [node.address.ports.tcp, node.address.ports.tls].contains(&args.port)
     });
     // The client may know the node by another address, or name one that has been replaced.
     let target = cluster.migrating_to(args.slot).and_then(|node| cluster.node(node));
-    target.into_iter().chain(named).any(|node| cluster.is_ringmaster_with_replicas(node))
+    !args.copy && target.into_iter().chain(named).any(matches)
 }
 
-/// Holds the keys until the replicas have deleted them too. A successor that still had one would serve its old value.
-async fn await_deletion(core: &RefCell<Core>, job: &Job) {
+/// Holds the keys until the replicas have deleted them too, and if they stay in the cluster, the AOF. An old value that came
+/// back would be served, and the next MIGRATE would overwrite the newer one with it.
+async fn await_deletion(core: &RefCell<Core>, job: &Job, is_in_cluster: bool) -> Result<(), Error> {
     core.borrow_mut().migration.migrate.migrating_keys.add(job.args.slot, &job.args.keys);
+    let synced = if is_in_cluster { sync_aof(core, job).await } else { Ok(()) };
     await_replicas(core, job).await;
     core.borrow_mut().migration.migrate.migrating_keys.remove(job.args.slot, &job.args.keys);
+    synced
 }
 
 /// Waits until the replicas have all writes so far. Returns false after the timeout, or if this node is a master no more.

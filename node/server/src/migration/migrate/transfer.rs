@@ -208,7 +208,7 @@ impl Attempt {
             }
             sent.push((key.clone(), *named));
         }
-        if job.awaits_replicas {
+        if job.awaits_target {
             let timeout_ms = job.args.timeout.as_millis().to_string();
             let words = ["CLUSTER", "SYNCSLOTS", "REPLICATED", &timeout_ms];
             resp::write_command(&mut out, words.iter().map(|word| word.as_bytes()));
@@ -231,10 +231,10 @@ impl Attempt {
             // A target that refuses the sender closes the connection. Any other error does no harm.
             _ = replies.read(stream, job.args.timeout, status).await?;
         }
-        let mut unreplicated = Vec::new();
+        let mut unconfirmed = Vec::new();
         for (key, named) in sent {
             match replies.read(stream, job.args.timeout, status).await? {
-                Ok(()) if job.awaits_replicas => unreplicated.push(key),
+                Ok(()) if job.awaits_target => unconfirmed.push(key),
                 Ok(()) => self.arrived.push(key),
                 Err(text) if may_repeat && text == WRONG_VERSION => again.push((key, named)),
                 Err(text) if named => {
@@ -244,16 +244,16 @@ impl Attempt {
                 Err(_) => {}
             }
         }
-        if job.awaits_replicas {
+        if job.awaits_target {
             match replies.read(stream, job.args.timeout, status).await? {
                 Err(text) if text.starts_with("NOREPLICAS") || text.starts_with("UNBLOCKED") => {
                     _ = self.error_reply.get_or_insert(text)
                 }
                 // Another error means that the target does not know the command, or does not allow it to this user.
-                _ => self.arrived.append(&mut unreplicated),
+                _ => self.arrived.append(&mut unconfirmed),
             }
         }
-        self.has_left_copies |= !unreplicated.is_empty();
+        self.has_left_copies |= !unconfirmed.is_empty();
         Ok(again)
     }
 }
