@@ -6,8 +6,6 @@
 //! Each core has its own `port`, `tls-port` and announced ports, counted from those of the first core. The
 //! configuration holds the values of the first core; GET and SET convert them. A list of ports is the same on all cores.
 
-use std::path::Path;
-
 use commands::{CommandResult, Error, Origin, error};
 use config::durable::write_atomically;
 use config::{self, Change, Config, Disk, Files, SetContext, SetError, is_per_core_port};
@@ -21,7 +19,7 @@ use crate::core::message::Message;
 use crate::process::Process;
 use crate::process::env::Env;
 use crate::process::settings::nth_port;
-use crate::storage::{Aof, folders};
+use crate::storage::folders::new_dir;
 use crate::{process, storage};
 
 /// CONFIG GET pattern [pattern ...]
@@ -175,19 +173,8 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
             }
             "dir" => {
                 let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
-                if old.persistence.appendonly && config.persistence.appendonly {
-                    Aof::check_destination(Path::new(&dir)).map_err(failed)?;
-                }
                 config.general.dir = dir.clone();
-                let names = process.cores().iter().filter_map(|place| place.folder_name());
-                folders::make(Path::new(&dir), names).map_err(failed)?;
-                if dir != old.general.dir {
-                    check_finished(&config, process).map_err(failed)?;
-                    // It may have joined a group since the start.
-                    core.shared.locks.note(process, old);
-                    core.shared.locks.take(process, &config).map_err(failed)?;
-                    folders::new_dir::copy_state(process, old, &config).map_err(failed)?;
-                }
+                new_dir::prepare(process, &core.shared.locks, old, &config).map_err(failed)?;
                 std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
             }
             "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),
@@ -196,19 +183,6 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
     }
     update_listeners(process, &changed, old, &config)?;
     Ok(config)
-}
-
-/// Refuses a `dir` with the note of an interrupted operation. The next start would act on it, and undo all writes since.
-fn check_finished(config: &Config, process: &Process) -> Result<(), String> {
-    let home = process::folders::folder(config, &process.cores()[0]);
-    match recovery::DataFiles::of(config, &home).unfinished() {
-        Ok(None) => Ok(()),
-        Ok(Some(_)) => Err(format!(
-            "{} has the files of an unfinished import or AOF. Use an empty directory",
-            home.display()
-        )),
-        Err(e) => Err(format!("Can't read {}: {}", home.join("unfinished").display(), config::reason(&e))),
-    }
 }
 
 /// Reopens the listeners if a directive about them has changed.

@@ -13,7 +13,41 @@ use runtime::log::warning;
 
 use crate::process::Process;
 use crate::process::folders::{cluster_file, folder, group_file};
-use crate::storage::folders::{is_locked, lock, lock_file};
+use crate::storage::Aof;
+use crate::storage::folders::{is_locked, lock, lock_file, make};
+
+/// Checks the directory of `new`, locks it, and copies the cluster state there.
+///
+/// # Errors
+/// The reason, for CONFIG SET.
+pub fn prepare(process: &Process, locks: &OwnLocks, old: &Config, new: &Config) -> Result<(), String> {
+    let dir = Path::new(&new.general.dir);
+    if old.persistence.appendonly && new.persistence.appendonly {
+        Aof::check_destination(dir)?;
+    }
+    make(dir, process.cores().iter().filter_map(|place| place.folder_name()))?;
+    if new.general.dir == old.general.dir {
+        return Ok(());
+    }
+    check_finished(new, process)?;
+    // It may have joined a group since the start.
+    locks.note(process, old);
+    locks.take(process, new)?;
+    copy_state(process, old, new)
+}
+
+/// Refuses a `dir` with the note of an interrupted operation. The next start would act on it, and undo all writes since.
+fn check_finished(config: &Config, process: &Process) -> Result<(), String> {
+    let home = folder(config, &process.cores()[0]);
+    match DataFiles::of(config, &home).unfinished() {
+        Ok(None) => Ok(()),
+        Ok(Some(_)) => Err(format!(
+            "{} has the files of an unfinished import or AOF. Use an empty directory",
+            home.display()
+        )),
+        Err(e) => Err(format!("Can't read {}: {}", home.join("unfinished").display(), reason(&e))),
+    }
+}
 
 /// The lock files that this process holds, by device and inode. It may return to a directory, even under another name, and
 /// `flock` does not tell its own locks from those of other processes.
@@ -28,10 +62,7 @@ impl OwnLocks {
 
     /// Locks the directory of `config`, as a start does. The AOF and the cluster state would replace those of a server that
     /// runs there.
-    ///
-    /// # Errors
-    /// A message that names the file and the reason.
-    pub fn take(&self, process: &Process, config: &Config) -> Result<(), String> {
+    fn take(&self, process: &Process, config: &Config) -> Result<(), String> {
         let missing = Vec::from_iter(locked_files(process, config).filter(|state| !self.has(state)));
         // Before any lock, which would stay after the refusal.
         if let Some(used) = missing.iter().find(|state| is_locked(state)) {
@@ -60,10 +91,7 @@ fn locked_files(process: &Process, config: &Config) -> impl Iterator<Item = Path
 }
 
 /// Copies the files that say who the cores are. Without them, a start would form a new cluster.
-///
-/// # Errors
-/// A message that names the file and the reason.
-pub fn copy_state(process: &Process, old: &Config, new: &Config) -> Result<(), String> {
+fn copy_state(process: &Process, old: &Config, new: &Config) -> Result<(), String> {
     let paths = |config: &Config| -> Vec<PathBuf> {
         let first = DataFiles::of(config, &folder(config, &process.cores()[0]));
         [first.promotion_mark()].into_iter().chain(locked_files(process, config)).collect()
