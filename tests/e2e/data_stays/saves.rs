@@ -173,6 +173,40 @@ fn a_change_of_dir_cannot_take_the_files_of_a_running_server() {
 }
 
 #[test]
+fn the_aof_does_not_move_while_its_directory_has_another_name() {
+    let (mut server, dir) = with_slow_rewrites();
+    let [first, renamed, new] = ["first", "renamed", "new"].map(dir);
+    fs::rename(&first, &renamed).unwrap();
+    for dir in [&renamed, &new] {
+        let reply = server.client().line(&format!("CONFIG SET dir {dir}")).text();
+        assert!(reply.contains("Rename it back first"), "{reply}");
+    }
+    expect(&mut server.client(), "MSET a 1 b 1", "+OK");
+    server.crash_and_restart(&["--dir", &renamed]);
+    expect(&mut server.client(), "DBSIZE", ":1002");
+    // The data in memory can still be rescued from a deleted directory.
+    fs::remove_dir_all(&renamed).unwrap();
+    expect(&mut server.client(), &format!("CONFIG SET dir {new}"), "+OK");
+    wait_until("both cores have rewritten", || server.client().info("aof_rewrites") == "2");
+    server.crash_and_restart(&["--dir", &new]);
+    expect(&mut server.client(), "DBSIZE", ":1002");
+}
+
+#[test]
+fn dir_cannot_name_the_directory_of_a_server_with_more_cores() {
+    let mut server = Server::start(3, &["--enable-protected-configs", "yes"]).process;
+    for cores in ["1", "2"] {
+        let dir = server.folder.join(format!("with-{cores}")).display().to_string();
+        fs::create_dir(&dir).unwrap();
+        server.kill();
+        server.restart(&["--dir", &dir, "--cores", cores]).unwrap();
+        serves(&server);
+        let reply = ask(&server, &format!("CONFIG SET dir {}", server.folder.display()));
+        assert!(reply.contains("has the files of another server"), "{reply}");
+    }
+}
+
+#[test]
 fn a_reload_of_the_aof_does_not_drop_the_writes_of_its_transaction() {
     let server = Server::start(2, &["--appendonly", "yes"]);
     for (mut client, key) in [(server.core(0), "c"), (server.client_on(0), "a"), (server.client_on(0), "b")] {

@@ -14,6 +14,7 @@ use runtime::log::warning;
 use crate::process::Process;
 use crate::process::folders::{cluster_file, folder, group_file};
 use crate::storage::Aof;
+use crate::storage::folders::resize::idle_ports;
 use crate::storage::folders::{is_locked, lock, lock_file, make};
 
 /// Checks the directory of `new`, locks it, and copies the cluster state there.
@@ -23,7 +24,11 @@ use crate::storage::folders::{is_locked, lock, lock_file, make};
 pub fn prepare(process: &Process, locks: &OwnLocks, old: &Config, new: &Config) -> Result<(), String> {
     let dir = Path::new(&new.general.dir);
     if old.persistence.appendonly && new.persistence.appendonly {
+        check_not_renamed(&old.general.dir)?;
         Aof::check_destination(dir)?;
+    }
+    if new.general.dir != old.general.dir {
+        check_no_other_cores(new, process.core_count())?;
     }
     make(dir, process.cores().iter().filter_map(|place| place.folder_name()))?;
     if new.general.dir == old.general.dir {
@@ -34,6 +39,29 @@ pub fn prepare(process: &Process, locks: &OwnLocks, old: &Config, new: &Config) 
     locks.note(process, old);
     locks.take(process, new)?;
     copy_state(process, old, new)
+}
+
+/// The AOF moves by links to its files, which would name paths that are gone. A deleted directory has nothing left to lose.
+fn check_not_renamed(dir: &str) -> Result<(), String> {
+    match std::env::current_dir() {
+        Ok(now) if !fs::canonicalize(dir).is_ok_and(|dir| dir == now) => {
+            Err(format!("{dir} has been renamed to {}. Rename it back first", now.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses a `dir` in which the next start would take the folders of a stopped server for further cores of this one.
+fn check_no_other_cores(config: &Config, count: usize) -> Result<(), String> {
+    let (first, idle) = (usize::from(config.main_port()), idle_ports(Path::new(&config.general.dir)));
+    let has_folders = count > 1 || idle.contains(&first);
+    match idle.iter().find(|port| has_folders && (**port + 1 == first || **port == first + count)) {
+        Some(port) => Err(format!(
+            "{}/{port} has the files of another server. Use an empty directory",
+            config.general.dir
+        )),
+        None => Ok(()),
+    }
 }
 
 /// Refuses a `dir` with the note of an interrupted operation. The next start would act on it, and undo all writes since.
