@@ -6,6 +6,8 @@ use crate::nodes::{self, ask, attach, is_master, same_data};
 use crate::one_server::{Server, expect, next, send};
 
 const QUICK: [&str; 4] = ["--busy-reply-threshold", "10", "--cluster-manual-failover-timeout", "60000"];
+const EAGER: [&str; 6] =
+    ["--busy-reply-threshold", "10", "--repl-diskless-sync-delay", "0", "--enable-debug-command", "yes"];
 
 /// Counts in its first key, waits for a failed login, and counts in its last key.
 const SCRIPT: &str = "\"redis.call('incr', KEYS[1]) \
@@ -136,7 +138,7 @@ fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
     for (core, (request, reply)) in
         [0, 1].into_iter().flat_map(|core| requests.iter().map(move |one| (core, one)))
     {
-        let (server, replica) = (Server::start(2, &QUICK), ringmaster(1, &["--enable-debug-command", "yes"]));
+        let (server, replica) = (Server::start(2, &EAGER), ringmaster(1, &EAGER));
         attach(&replica, &server.process);
         wait_until("it knows both cores", || ask(&replica, "GET a").starts_with("MOVED"));
         let (mut caller, mut other) = (server.client_on(core), server.core(1));
@@ -150,6 +152,37 @@ fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
         assert!(last.starts_with(reply), "{request}: {last}");
         same_data(&replica, &server.process);
     }
+}
+
+#[test]
+fn synchronous_replication_confirms_no_command_of_a_transaction_that_a_takeover_discards() {
+    for core in [None, Some(0), Some(1)] {
+        let options = [&EAGER[..], &["--synchronous-replication", "yes"]].concat();
+        let (server, replica) = (Server::start(2, &options), ringmaster(1, &options));
+        attach(&replica, &server.process);
+        wait_until("it is in sync", || ask(&replica, "CLUSTER INFO").contains("synchronous_replication:ok"));
+        let (mut caller, mut other) =
+            (core.map_or_else(|| server.core(0), |core| server.client_on(core)), server.core(0));
+        expect(&mut caller, &format!("MULTI;SET {{b}}1 1;EVAL {SCRIPT} 1 {{b}}2"), "+QUEUED");
+        send(&mut caller, "EXEC");
+        wait_until("the script is suspended", || other.line("PING").text().starts_with("BUSY"));
+        assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+        wait_until("the first core is demoted", || server.process.log().contains("Connecting to PRIMARY"));
+        expect(&mut server.core(0), "AUTH nobody wrong", "-WRONGPASS");
+        assert_eq!(next(&mut caller).matches("-UNBLOCKED").count(), 2);
+        same_data(&replica, &server.process);
+    }
+}
+
+#[test]
+fn no_part_of_the_reply_to_exec_leaves_before_the_script_has_ended() {
+    let mut server = Server::start(1, &[&QUICK[..], &["--appendonly", "yes"]].concat());
+    let (mut caller, mut other) = (server.core(0), server.core(0));
+    expect(&mut caller, &format!("MULTI;SET b 1;EVAL {SCRIPT} 1 b"), "+QUEUED");
+    send(&mut caller, "EXEC");
+    wait_until("the script is suspended", || other.line("PING").text().starts_with("BUSY"));
+    server.process.kill();
+    assert_eq!(caller.read(), None);
 }
 
 #[test]

@@ -126,9 +126,11 @@ pub struct RemainingExec {
     pub queue: VecDeque<Queued>,
     /// The slot of the transaction's keys.
     pub slot: Option<Slot>,
+    /// The number of all its commands.
+    pub len: usize,
     /// The reply so far.
     pub reply: Reply,
-    /// What the client gets in its place after a demotion: an error for each command from then on.
+    /// What the client gets in its place after a demotion: an error for each command.
     pub failure: Option<Reply>,
 }
 

@@ -58,9 +58,9 @@ fn the_rest_of_a_transaction_runs_after_its_suspended_script() {
     core.request(client, "MULTI");
     core.request_words(client, &["EVAL", ENDLESS, "1", "a"]);
     core.request(client, "INCR a");
-    assert_eq!(core.request(client, "EXEC"), "*2");
+    assert_eq!(core.request(client, "EXEC"), "");
     core.request(other, "SCRIPT KILL");
     finish_script(&mut core);
     let rest = core.output(client);
-    assert!(rest.starts_with("-ERR Script killed") && rest.ends_with(" :1"), "{rest}");
+    assert!(rest.starts_with("*2 -ERR Script killed") && rest.ends_with(" :1"), "{rest}");
 }

@@ -29,12 +29,15 @@ fn run_transaction(core: &mut Core, client: &mut Client, transaction: Transactio
     core.telemetry.add_request_bytes(b"*1\r\n$5\r\nmulti\r\n".len());
     core.scripting.begin_request(transaction.has_write_command());
     core.begin_batch();
-    client.reply_mut().array(transaction.queue().len());
+    let (start, len) = (client.reply().mark(), transaction.queue().len());
+    client.reply_mut().array(len);
     let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());
     if !run_queue(core, client, &mut queue, slot, Core::exec_context) {
-        // The replies so far are in the client's buffer. The rest follows when the script has finished.
-        let reply = Reply::new(client.proto());
-        core.scripting.keep_exec(RemainingExec { queue, slot, reply, failure: None });
+        // The replies so far must not leave: their writes are in no log yet, and a crash or a demotion discards them.
+        let mut reply = Reply::new(client.proto());
+        reply.append_part(client.reply(), start, client.reply().mark());
+        client.reply_mut().truncate(start);
+        core.scripting.keep_exec(RemainingExec { queue, slot, len, reply, failure: None });
     }
 }
 
@@ -67,7 +70,7 @@ fn run_queue(
     true
 }
 
-/// Continues a transaction whose script has completed with `reply`. After a `demotion`, the rest fails. Returns the
+/// Continues a transaction whose script has completed with `reply`. After a `demotion`, all commands fail. Returns the
 /// reply of the transaction, or `None` if another script was suspended.
 pub fn resume_transaction(
     core: &mut Core,
@@ -78,8 +81,11 @@ pub fn resume_transaction(
 ) -> Option<Reply> {
     rest.reply.append(reply);
     if demotion != Demotion::None && rest.failure.is_none() {
-        let mut failure = mem::replace(&mut rest.reply, Reply::new(reply.proto));
-        for _ in &rest.queue {
+        let mut failure = Reply::new(reply.proto);
+        failure.array(rest.len);
+        // That of the script is the same error, and is counted already.
+        failure.append(reply);
+        for _ in 1..rest.len {
             let mark = failure.mark();
             core.telemetry.fail(&mut failure, mark, &DEMOTED);
         }
