@@ -46,6 +46,10 @@ fn the_stream_is_that_of_one_server() {
             "MULTI;DEL a;SADD a x;SUNIONSTORE b a;SMOVE b a x;EXEC",
             "multi;del a;sadd a x;sunionstore b a;smove b a x;exec",
         ),
+        (
+            "RPUSH c x;BLMOVE c d LEFT RIGHT 0;BRPOPLPUSH d c 1",
+            "rpush c x;lmove c d left right;rpoplpush d c",
+        ),
         ("MULTI;SET a 1;PUBLISH c m;SET b 1;EXEC", "multi;set a 1;publish c m;set b 1;exec"),
     ] {
         expect(client, requests, "");

@@ -170,9 +170,15 @@ fn propagate_result(core: &mut Core, request: Request<'_>, key: &[u8]) {
         return;
     }
     let (command, has_own_commands) = (request.command, effects.propagate.is_set());
-    let moves = command.cross_core == CrossCore::Lend(Lend::Move) && !command.has(table::BLOCKING);
+    let moves = command.cross_core == CrossCore::Lend(Lend::Move);
     if (moves || !has_own_commands) && effects.expired.is_empty() {
-        core.propagate_to_process(Some(request.context.db), request.words);
+        let mut words = Words::from_slice(request.words);
+        if moves && command.has(table::BLOCKING) {
+            // BLMOVE and BRPOPLPUSH, without their B and their timeout.
+            words[0] = &command.name.as_bytes()[1..];
+            words.pop();
+        }
+        core.propagate_to_process(Some(request.context.db), &words);
         core.propagation.mute_journal(true);
     }
     if has_own_commands {
