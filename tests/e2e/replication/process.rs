@@ -53,6 +53,18 @@ fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
 }
 
 #[test]
+fn not_even_the_first_write_is_acknowledged_once_that_core_counts_as_stuck() {
+    let (master, _replica) = pair();
+    let (_idle, _slow) = (idle_replica(&master, 1), stall(&master, 1, "1000"));
+    // A core counts as stuck after 100 ms, by the clock that also ends this wait.
+    assert!(!master.core(2).line("BLPOP {a}never 0.15").to_string().starts_with('-'));
+    let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();
+    writer.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
+    writer.write_all(b"INCR a\r\n").unwrap();
+    assert!(BufReader::new(writer).lines().next().unwrap().is_err(), "it was acknowledged");
+}
+
+#[test]
 fn writes_go_on_after_the_slow_command_and_wait_for_no_slow_replica() {
     let (master, replica) = pair();
     let (_idle, mut writer) = (idle_replica(&master, 1), master.client_on(0));

@@ -194,21 +194,21 @@ fn queue_replicas(core: &mut Core) {
 fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_awaited: bool) {
     let (Replication { process, is_polling, core: core_index, .. }, now) =
         (&mut core.replication, Instant::now());
-    let mut wake = |core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged);
     process.with(|shared| {
         shared.stream.trim(core.env.config().replication.repl_backlog_size);
         let replicas = &mut shared.stream.replicas;
         replicas.changes += u64::from(has_news);
         let change = replicas.changes;
         for replica in replicas.connections_mut() {
+            let is_stuck = || core.mesh.pulses().is_late(replica.core, core.env.now_ms());
             if replica.core == *core_index {
                 replica.attention.look(now, !is_awaited, is_polling);
                 match replica.stage {
                     ReplicaState::Dropped => core.clients.close(replica.index),
                     _ => core.clients.queue_flush(replica.index),
                 }
-            } else if has_news && (replica.attention.note(change, now) || is_urgent) {
-                wake(replica.core);
+            } else if has_news && (replica.attention.note(change, now, is_stuck) || is_urgent) {
+                core.mesh.send(replica.core, || Message::ProcessStreamChanged);
             }
         }
         let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
@@ -219,7 +219,9 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
         }
         let stalled = &mut replicas.stalled;
         stalled.retain(|(other, _)| other != core_index);
-        stalled.extract_if(.., |(_, at)| passed > *at).for_each(|(other, _)| wake(other));
+        for (other, _) in stalled.extract_if(.., |(_, at)| passed > *at) {
+            core.mesh.send(other, || Message::ProcessStreamChanged);
+        }
         if core.held_replies.waits_for(Source::Senders) {
             allocator::shared(|| stalled.push((*core_index, passed)));
         }

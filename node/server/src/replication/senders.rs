@@ -1,8 +1,8 @@
 //! Ties the cores that write the stream of the process to its *senders*, the cores that have the connections of its replicas.
 //!
 //! A sender may be busy with a slow command. If the others went on acknowledging writes, a crash would lose all of them.
-//! So their replies wait while a sender has not looked at a change for [`PATIENCE`]. Looking is enough: as in Redis, no
-//! reply waits for a replica that reads slowly.
+//! So their replies wait while a sender has not looked at a change for [`PATIENCE`], and at once if it was stuck before.
+//! Looking is enough: as in Redis, no reply waits for a replica that reads slowly.
 //!
 //! A change wakes the senders. While changes follow closely on each other, a sender polls instead, which saves most
 //! wake-ups and sends.
@@ -22,6 +22,8 @@ pub(super) const POLL: Duration = Duration::from_micros(400);
 pub(super) struct Attention {
     /// The number and the time of the first change that the sender has not seen.
     unseen: Option<(u64, Instant)>,
+    /// It was stuck already when that change was made.
+    was_stuck: bool,
     /// When the sender last found a change of another core.
     found_at: Option<Instant>,
     is_polling: bool,
@@ -29,7 +31,10 @@ pub(super) struct Attention {
 
 impl Attention {
     /// Another core has made `change`. Returns whether it must wake the sender.
-    pub(super) fn note(&mut self, change: u64, now: Instant) -> bool {
+    pub(super) fn note(&mut self, change: u64, now: Instant, is_stuck: impl FnOnce() -> bool) -> bool {
+        if self.unseen.is_none() {
+            self.was_stuck = is_stuck();
+        }
         self.unseen.get_or_insert((change, now)).0 == change && !self.is_polling
     }
 
@@ -46,7 +51,8 @@ impl Attention {
 /// The last change that may be acknowledged, if the sender of `replica` is overdue.
 pub(super) fn limit(replica: &Replica, now: Instant) -> Option<u64> {
     let (change, since) = replica.attention.unseen?;
-    (replica.stage == ReplicaState::Online && now > since + PATIENCE).then_some(change - 1)
+    let is_overdue = replica.attention.was_stuck || now > since + PATIENCE;
+    (replica.stage == ReplicaState::Online && is_overdue).then_some(change - 1)
 }
 
 #[cfg(test)]
@@ -58,7 +64,7 @@ mod tests {
         let (mut attention, mut is_polling, start) = (Attention::default(), false, Instant::now());
         times.map(|time| {
             let now = start + Duration::from_micros(time);
-            let wakes = attention.note(time, now);
+            let wakes = attention.note(time, now, || false);
             attention.look(now, true, &mut is_polling);
             wakes
         })
