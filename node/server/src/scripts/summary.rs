@@ -94,23 +94,23 @@ impl Summary {
             }
             _ => return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]),
         };
-        let command = table::find_called(name);
+        let command = table::find_called(name).map(|command| match call.get(1) {
+            Some(Argument::Literal(name)) => command.sub(name).unwrap_or(command),
+            _ => command,
+        });
         self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
         let Some(command) = command else { return };
         if command.is_on_all_keys() && command.has(table::WRITE) {
             self.keys
                 .insert((Source::All, if command.name == "swapdb" { Usage::SWAP } else { Usage::UNKNOWN }));
         }
-        if command.reads_unnamed_keys() {
+        let is_plain_sort = command.reads_unnamed_keys() && call.len() > 1 && has_no_further_key(call);
+        if command.reads_unnamed_keys() && !is_plain_sort {
             self.keys.insert((Source::Pattern, Usage::PATTERN));
         }
-        let is_called = |row: &&table::Command| match call.get(1) {
-            Some(Argument::Literal(name)) => name.eq_ignore_ascii_case(row.name.as_bytes()),
-            _ => true,
-        };
-        let rows = command.subcommands.iter().filter(is_called).chain([&**command]);
+        let rows = command.subcommands.iter().chain([&**command]);
         for row in rows.filter(|row| !row.has(table::PUBSUB)) {
-            for spec in row.keys {
+            for spec in if is_plain_sort { &row.keys[..1] } else { row.keys } {
                 let usage = Usage {
                     writes: row.has(table::WRITE) && row.changes_key(spec.flags),
                     joins: matches!(row.cross_core, CrossCore::Lend(_)),
@@ -128,6 +128,15 @@ fn stays_with_its_keys(command: CommandRef) -> bool {
         Run::Data(_) => !command.keys.is_empty(),
         run => matches!(run, Run::Server(ServerCommand::Time)),
     }
+}
+
+/// Whether the text shows all options of a SORT, and they have neither a pattern nor STORE.
+fn has_no_further_key(call: &[Argument<'_>]) -> bool {
+    !matches!(call[1], Argument::Keys | Argument::Unknowns)
+        && call[2..].iter().all(|option| match option {
+            Argument::Literal(word) => !word.contains(&b'*') && !word.eq_ignore_ascii_case(b"store"),
+            option => matches!(option, Argument::Integer(_)),
+        })
 }
 
 fn is_publish(name: &[u8]) -> bool {
