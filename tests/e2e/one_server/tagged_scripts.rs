@@ -29,6 +29,21 @@ fn a_script_takes_the_lock_only_once_it_has_left_its_tag() {
 }
 
 #[test]
+fn subcommands_on_keys_and_a_plain_sort_take_no_lock() {
+    let server = Server::start(4, &TAGGED);
+    let client = &mut server.client_on(1);
+    let before = lock_count(client);
+    for key in ["KEYS[1]", "KEYS[1] .. 'built'"] {
+        let script = format!(
+            "redis.call('SORT', {key}, 'ALPHA') redis.call('XGROUP', 'CREATE', {key}, 'g', '$', 'MKSTREAM') \
+             return {{#redis.call('XINFO', 'GROUPS', {key}), redis.call('OBJECT', 'ENCODING', {key})}}"
+        );
+        expect(client, &format!("EVAL \"{script}\" 1 {{a}}n"), "*[:1, stream]");
+    }
+    assert_eq!(lock_count(client), before);
+}
+
+#[test]
 fn scripts_that_need_the_tags_of_each_other_all_run_to_their_ends() {
     let mut server = Server::start(4, &TAGGED);
     let load = |number| server.client().call(&["SCRIPT", "LOAD", &format!("{COUNT} -- {number}")]).text();
@@ -66,6 +81,27 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
         expect(&mut other, "SCRIPT KILL", "+OK");
         assert!(next(&mut caller).contains("killed"));
         expect(&mut other, "MGET c d", "*[1, 1]");
+    }
+}
+
+#[test]
+fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
+    let [mut caller, mut operator, mut other] = [0, 1, 1].map(|core| server.client_on(core));
+    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+        let (mut victim, sha) = (server.client_on(1), other.call(&["SCRIPT", "LOAD", "return 1"]).text());
+        let kill = format!("CLIENT KILL ID {}", &victim.line("CLIENT ID").to_string()[1..]);
+        for (command, reply) in [("SCRIPT FLUSH", "+OK"), (&kill, ":1"), ("CLIENT PAUSE 1 WRITE", "+OK")] {
+            send(&mut caller, &format!("EVAL \"while true do redis.call('GET', {key}) end\" {keys}"));
+            wait_until("the script is slow", || other.line("GET a").text().starts_with("BUSY"));
+            send(&mut operator, &format!("ECHO sent;{command}"));
+            assert_eq!(next(&mut operator), "sent");
+            expect(&mut other, "SCRIPT KILL", "+OK");
+            assert!(next(&mut caller).contains("killed"));
+            assert_eq!(next(&mut operator), reply, "{command}");
+        }
+        assert_eq!(victim.read(), None);
+        expect(&mut other, &format!("SCRIPT EXISTS {sha}"), "*[:0]");
     }
 }
 

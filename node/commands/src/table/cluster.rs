@@ -110,7 +110,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         since: "9.0.0",
         reach: Reach::All,
         summary: "Gives up the slot migrations under way.",
-        cross_core: CrossCore::AllCores(Merge::FirstSuccess, 0),
+        cross_core: CrossCore::AllCores(Merge::FirstSuccess, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClusterCancelslotmigrations),
         ..ROW
     },
@@ -172,7 +172,7 @@ const CLUSTER_SUBCOMMANDS: &[Command] = &[
         group: Group::Cluster,
         since: "3.0.0",
         summary: "Makes this replica its shard's master.",
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClusterFailover),
         ..ROW
     },

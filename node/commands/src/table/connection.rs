@@ -234,7 +234,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "2.4.0",
         summary: "Closes connections that match all filters.",
-        cross_core: CrossCore::AllCores(Merge::Killed, BEFORE_LATER),
+        cross_core: CrossCore::AllCores(Merge::Killed, BEFORE_LATER | AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClientKill),
         ..ROW
     },
@@ -304,7 +304,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "3.0.0",
         summary: "Holds clients' commands back for some time.",
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClientPause),
         ..ROW
     },
@@ -383,7 +383,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "5.0.0",
         summary: "Ends another connection's wait.",
-        cross_core: CrossCore::AllCores(Merge::Sum, BEFORE_LATER),
+        cross_core: CrossCore::AllCores(Merge::Sum, BEFORE_LATER | AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClientUnblock),
         ..ROW
     },
@@ -395,7 +395,7 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "6.2.0",
         summary: "Ends a pause.",
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ClientUnpause),
         ..ROW
     },

@@ -156,6 +156,8 @@ pub const AFTER_EARLIER: Rules = 1 << 4;
 pub const BEFORE_LATER: Rules = 1 << 5;
 /// Its effect on the client's core cannot be taken back, and it uses no keys. So no other core refuses it.
 pub const DECIDED_BY_FIRST: Rules = 1 << 6;
+/// It has changed the other cores already, so one that is busy with a script runs it afterwards instead of refusing it.
+pub const AFTER_SCRIPT: Rules = 1 << 7;
 
 impl Command {
     /// Whether the command runs on all cores under this rule.

@@ -92,7 +92,7 @@ const COMMANDLOG_SUBCOMMANDS: &[Command] = &[
         since: "8.1.0",
         summary: "Empties a log.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::CommandlogReset),
         ..ROW
     },
@@ -130,7 +130,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Forgets what was tracked.",
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::HotkeysReset),
         ..ROW
     },
@@ -155,7 +155,7 @@ const HOTKEYS_SUBCOMMANDS: &[Command] = &[
         since: "8.6.0",
         summary: "Tracks no more, and keeps what was tracked.",
         tips: &["request_policy:all_shards"],
-        cross_core: CrossCore::AllCores(Merge::Any, 0),
+        cross_core: CrossCore::AllCores(Merge::Any, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::HotkeysStop),
         ..ROW
     },
@@ -268,7 +268,7 @@ const SLOWLOG_SUBCOMMANDS: &[Command] = &[
         since: "2.2.12",
         summary: "Empties the slow log.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::SlowlogReset),
         ..ROW
     },

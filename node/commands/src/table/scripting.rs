@@ -284,7 +284,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Forgets all scripts.",
         tips: ALL_NODES,
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ScriptFlush),
         ..ROW
     },
@@ -323,7 +323,7 @@ const SCRIPT_SUBCOMMANDS: &[Command] = &[
         since: "2.6.0",
         summary: "Makes a script known without running it.",
         tips: ALL_NODES,
-        cross_core: CrossCore::AllCores(Merge::Any, 0),
+        cross_core: CrossCore::AllCores(Merge::Any, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ScriptLoad),
         ..ROW
     },

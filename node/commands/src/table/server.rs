@@ -368,7 +368,7 @@ const CONFIG_SUBCOMMANDS: &[Command] = &[
         since: "2.0.0",
         summary: "Sets INFO's counters to zero.",
         tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
-        cross_core: CrossCore::AllCores(Merge::Ok, 0),
+        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::ConfigResetstat),
         ..ROW
     },
@@ -483,7 +483,7 @@ const LATENCY_SUBCOMMANDS: &[Command] = &[
         since: "2.8.13",
         summary: "Forgets samples of events.",
         tips: &["request_policy:all_nodes", "response_policy:agg_sum"],
-        cross_core: CrossCore::AllCores(Merge::CountUnion, 0),
+        cross_core: CrossCore::AllCores(Merge::CountUnion, AFTER_SCRIPT),
         run: Run::Server(ServerCommand::LatencyReset),
         ..ROW
     },

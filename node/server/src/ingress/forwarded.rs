@@ -204,6 +204,9 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
     match header.kind {
         Kind::Run | Kind::Asking => admit_frame(core, header, args, !request.is_ordered),
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
+        Kind::Part if header.command().has_rule(table::AFTER_SCRIPT) && core.scripting.is_busy() => {
+            Err(Obstacle::Later)
+        }
         // It does not wait, because the core that received the command has checked its own pause.
         Kind::Part => {
             match admission::check_owner(
