@@ -51,6 +51,8 @@ impl<'a> Reader<'_, 'a> {
             (Value::Getn, [Value::Table(Table::Keys | Table::Argv, _)]) => return Some(Value::Length),
             (Value::Getn, [Value::Table(..)]) | (Value::Unpack, [Value::Table(Table::Argv, _), ..]) => {}
             (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
+            (Value::Inspect, [Value::Table(..), others @ ..]) => _ = self.escape_all(others)?,
+            (Value::Insert, [table, value]) => self.insert(*table, *value)?,
             (Value::Closure(closure), _) => self.enter(closure, values)?,
             (Value::Pcall, [function, values @ ..]) if *function != Value::Pcall => {
                 let results = self.apply(*function, values)?;

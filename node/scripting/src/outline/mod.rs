@@ -244,7 +244,7 @@ impl<'a> Reader<'_, 'a> {
     fn store(&mut self, target: Target<'a>, value: Value<'a>) -> Option<()> {
         match target {
             Target::Variable(name) => self.assign(name, value),
-            Target::FieldOf(table) => self.escape_all(&[table, value]).map(drop),
+            Target::FieldOf(table) => self.insert(table, value),
         }
     }
 
@@ -270,7 +270,13 @@ impl<'a> Reader<'_, 'a> {
                 Symbol("="),
                 [Value::Positive(_), Value::Length] | [Value::Positive(_), Value::Length, Value::Positive(_)],
             ) => UNKNOWN,
-            (Word("in"), [Value::Loop(table)]) => table.element(UNKNOWN),
+            (Word("in"), [Value::Loop(table)]) => {
+                // It may grow meanwhile.
+                if *table == Table::Collected {
+                    self.note_unbounded();
+                }
+                table.element(UNKNOWN)
+            }
             (_, values) => {
                 self.note_unbounded();
                 self.escape_all(values)?
@@ -361,7 +367,11 @@ impl<'a> Reader<'_, 'a> {
             let _ = self.skip(Symbol(",")) || self.skip(Symbol(";"));
         }
         let are_keys = elements.iter().all(|element| matches!(element, Argument::Key(_) | Argument::Keys));
-        Some(if are_keys && !elements.is_empty() { self.table_at(Table::SomeKeys, site) } else { UNKNOWN })
+        Some(match elements[..] {
+            [] if !self.outlives_call() => self.table_at(Table::Collected, site),
+            [_, ..] if are_keys => self.table_at(Table::SomeKeys, site),
+            _ => UNKNOWN,
+        })
     }
 
     /// What follows `[`.
@@ -390,6 +400,10 @@ impl<'a> Reader<'_, 'a> {
                     (Value::Redis, _) => UNKNOWN,
                     (Value::Table(table, _), _) => table.element(UNKNOWN),
                     (Value::TableLibrary, "getn") => Value::Getn,
+                    (Value::TableLibrary, "insert") => Value::Insert,
+                    (Value::TableLibrary, "concat") => Value::Inspect,
+                    // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
+                    (Value::TableLibrary, "unpack") => Value::Unpack,
                     _ => self.escape_all(&[value])?,
                 }
             } else if self.skip(Symbol("[")) {
@@ -420,6 +434,7 @@ impl<'a> Reader<'_, 'a> {
             "ipairs" | "pairs" => Value::Pairs,
             "unpack" => Value::Unpack,
             "pcall" => Value::Pcall,
+            "type" => Value::Inspect,
             "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,
             _ => UNKNOWN,

@@ -24,6 +24,13 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        (
+            "local t = {} for i = 2, #KEYS do table.insert(t, KEYS[i]) end redis.call('del', unpack(t))",
+            "del K*",
+        ),
+        ("local t = {} t[#t + 1] = KEYS[1] for _, k in ipairs(t) do redis.call('ttl', k) end", "ttl K"),
+        ("local unpack = table.unpack or unpack redis.call('del', unpack(KEYS))", "del K*"),
+        ("if type(KEYS) then redis.call('set', KEYS[1], table.concat(KEYS, ',')) end", "set K ?*"),
         ("local one, n = 1, 2 redis.call('zunion', one, KEYS[1], n, 1 + 1) n = 3", "zunion 1 K ? ?"),
         ("redis.call('set', ARGV[2], ARGV[1 + 1])", "set ARGV2 ?"),
         ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K 1"),
@@ -80,6 +87,12 @@ fn what_only_looks_like_a_key_is_none() {
     for code in [
         "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', KEYS[2] or 'x')",
+        "local t = {} while true do redis.call('get', t[1]) table.insert(t, 'x') end",
+        "local t = {} table.insert(t, KEYS[1], 'x') redis.call('get', t[1])",
+        "local t = {} table.insert(t, unpack(ARGV)) redis.call('get', t[1])",
+        "local t = {} setmetatable(t, {__index = ARGV}) redis.call('get', t[1])",
+        "local t = {} t.x = KEYS[1] for name in pairs(t) do redis.call('get', name) end",
+        "local t, k = {}, KEYS[1] while true do t[1] = k k = 'x' redis.call('get', t[1]) end",
         "redis.call('get', (KEYS[1]:sub(2)))",
         "local key = KEYS[1] local function f(key) redis.call('get', key) end f('x')",
         "local function f(key) redis.call('get', key) end table.foreach(KEYS, f)",
@@ -174,11 +187,13 @@ fn what_a_library_keeps_between_calls_is_no_key() {
         ("kept = kept or keys[1] redis.call('get', kept)", ""),
         ("kept = kept or keys redis.call('get', kept[1])", ""),
         ("kept = kept or function() redis.call('get', keys[1]) end kept()", ""),
+        ("table.insert(all, keys[1]) redis.call('get', all[1])", ""),
+        ("local t = {} t[1] = keys[1] kept = kept or t redis.call('get', kept[1])", ""),
         ("kept()", "kept = function() redis.call('get', keys[1]) end"),
         ("help(keys) redis.call('get', keys[1])", "help = function(t) t[1] = 'x' end"),
     ] {
         let library = format!(
-            "local kept local function help() end
+            "local all, kept = {{}} local function help() end
             redis.register_function('wanted', function(keys) {wanted} end)
             redis.register_function('other', function(keys) {other} end)"
         );
@@ -209,6 +224,7 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
         "for i = 1, #ARGV, 0 do end",
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",
         "for _ in pairs({}) do end",
+        "local t = {} t[1] = KEYS[1] for _, k in ipairs(t) do table.insert(t, k) end",
     ] {
         assert!(!read(code.as_bytes(), None).unwrap().ends_soon, "{code}");
     }

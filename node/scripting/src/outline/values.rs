@@ -34,15 +34,20 @@ pub(super) enum Value<'a> {
     Pcall,
     TableLibrary,
     Getn,
+    Insert,
+    /// A function that neither changes nor keeps a table, such as `type`.
+    Inspect,
 }
 
-/// A table that is never changed.
+/// A table whose elements are known.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Table {
     Keys,
     Argv,
     /// The script has made it of elements of KEYS.
     SomeKeys,
+    /// It begins empty in each call, and the script adds only such elements. No other kind of table may change.
+    Collected,
 }
 
 const KEY: Value<'_> = Value::Plain(Key(None));
@@ -130,10 +135,21 @@ impl<'a> Reader<'_, 'a> {
         if self.widened.contains_key(&site) { UNKNOWN } else { Value::Table(table, site) }
     }
 
+    /// Whether a variable or a table that is created now may still be there in a later call.
+    pub(super) fn outlives_call(&self) -> bool {
+        matches!(self.role, Role::Loading | Role::Stored)
+    }
+
+    pub(super) fn insert(&mut self, table: Value<'a>, value: Value<'a>) -> Option<()> {
+        match (table, value) {
+            (Value::Table(Table::Collected, _), Value::Plain(Key(_))) if !self.outlives_call() => Some(()),
+            _ => self.escape_all(&[table, value]).map(drop),
+        }
+    }
+
     pub(super) fn declare(&mut self, name: &'a str, value: Value<'a>) -> Option<()> {
         // A variable that outlives a call must not become a key, because the next call declares other keys.
-        let outlives = matches!(self.role, Role::Loading | Role::Stored);
-        let value = if outlives && value == Value::Nil { UNKNOWN } else { value };
+        let value = if self.outlives_call() && value == Value::Nil { UNKNOWN } else { value };
         let value = self.widened(name.as_ptr().addr(), value)?;
         self.locals.push((name, value));
         Some(())

@@ -168,6 +168,9 @@ fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)
         Find::Range { step, limit: limit @ 2.., .. } if has_known_len => {
             Some((begin, begin + (call.len().saturating_sub(begin) / limit).saturating_sub(1), step))
         }
+        Find::Range { last: last @ ..0, step, .. } if has_known_len => {
+            Some((begin, call.len().saturating_sub(last.unsigned_abs() as usize), step))
+        }
         Find::Range { last, step, .. } => {
             Some((begin, usize::try_from(last).map_or(usize::MAX, |last| begin + last), step))
         }
