@@ -85,6 +85,24 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
 }
 
 #[test]
+fn a_pipeline_gets_no_busy_from_its_own_script() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "1"]].concat());
+    // The scripts stay in their tag, or leave it after they were suspended.
+    for (number, (core, tag)) in [(0, "a"), (3, "a"), (0, "b"), (0, "c"), (3, "b")].into_iter().enumerate() {
+        let client = &mut server.client_on(core);
+        let sha = client.call(&["SCRIPT", "LOAD", &format!("{COUNT} -- {number}")]).text();
+        let script = format!("EVALSHA {sha} 1 {{a}}n {{{tag}}} 3000000");
+        send(client, &format!("{script};INCR {{a}}n;{script};INCR {{a}}n;INCR c"));
+        let replies = [(); 5].map(|()| next(client));
+        assert!(replies.iter().all(|reply| reply.starts_with(':')), "{core} {tag}: {replies:?}");
+        assert_eq!(
+            [1, 3].map(|at| replies[at].clone()),
+            [2, 4].map(|count| format!(":{}", 4 * number + count))
+        );
+    }
+}
+
+#[test]
 fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
     let [mut caller, mut operator, mut other] = [0, 1, 1].map(|core| server.client_on(core));

@@ -202,6 +202,12 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
         core.scripting.adopt_script(args[1], args[args.len() - 1]);
     }
     match header.kind {
+        // BUSY is for other clients. The pipeline of the script's own client would go on without this command.
+        Kind::Run | Kind::Asking
+            if !request.is_ordered && core.scripting.suspended_caller() == Some(header.session) =>
+        {
+            Err(Obstacle::Later)
+        }
         Kind::Run | Kind::Asking => admit_frame(core, header, args, !request.is_ordered),
         Kind::Part if header.command().has_rule(table::DECIDED_BY_FIRST) => Ok(None),
         Kind::Part if header.command().has_rule(table::AFTER_SCRIPT) && core.scripting.is_busy() => {
