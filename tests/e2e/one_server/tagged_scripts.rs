@@ -109,7 +109,7 @@ fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
     for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
         let (mut victim, sha) = (server.client_on(1), other.call(&["SCRIPT", "LOAD", "return 1"]).text());
         let kill = format!("CLIENT KILL ID {}", &victim.line("CLIENT ID").to_string()[1..]);
-        for (command, reply) in [("SCRIPT FLUSH", "+OK"), (&kill, ":1"), ("CLIENT PAUSE 1 WRITE", "+OK")] {
+        for (command, reply) in [("SCRIPT FLUSH", "+OK"), (&kill, ":1")] {
             send(&mut caller, &format!("EVAL \"while true do redis.call('GET', {key}) end\" {keys}"));
             wait_until("the script is slow", || other.line("GET a").text().starts_with("BUSY"));
             send(&mut operator, &format!("ECHO sent;{command}"));
@@ -120,6 +120,20 @@ fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
         }
         assert_eq!(victim.read(), None);
         expect(&mut other, &format!("SCRIPT EXISTS {sha}"), "*[:0]");
+    }
+}
+
+#[test]
+fn no_pause_keeps_an_endless_script_from_being_killed() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
+    let [mut caller, mut operator] = [0, 1].map(|core| server.client_on(core));
+    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+        send(&mut caller, &format!("EVAL \"while true do redis.call('GET', {key}) end\" {keys}"));
+        wait_until("the script is slow", || operator.line("GET a").text().starts_with("BUSY"));
+        expect(&mut operator, "CLIENT PAUSE 600000", "-BUSY");
+        expect(&mut operator, "SCRIPT KILL", "+OK");
+        assert!(next(&mut caller).contains("killed"));
+        expect(&mut operator, "MSET a 1 b 1 c 1", "+OK");
     }
 }
 

@@ -304,7 +304,8 @@ const CLIENT_SUBCOMMANDS: &[Command] = &[
         group: Group::Connection,
         since: "3.0.0",
         summary: "Holds clients' commands back for some time.",
-        cross_core: CrossCore::AllCores(Merge::Ok, AFTER_SCRIPT),
+        // While a script delays the pause of one core, the others would hold back SCRIPT KILL.
+        cross_core: CrossCore::AllCores(Merge::Ok, ATOMIC),
         run: Run::Server(ServerCommand::ClientPause),
         ..ROW
     },
