@@ -103,6 +103,19 @@ fn a_pipeline_gets_no_busy_from_its_own_script() {
 }
 
 #[test]
+fn commands_without_keys_do_not_overtake_the_script_of_their_pipeline() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "1"]].concat());
+    let script = "EVAL \"for _ = 1, 3000000 do end return redis.call('INCR', KEYS[1] .. 'built')\" 1 {a}n";
+    let commands = [("SCRIPT KILL", "-NOTBUSY"), ("FUNCTION KILL", "-NOTBUSY"), ("SCRIPT EXISTS 0", "*[:0]")];
+    for (count, (command, reply)) in (1..).zip(commands) {
+        let client = &mut server.client_on(0);
+        send(client, &format!("{script};{command}"));
+        assert_eq!(next(client), format!(":{count}"), "{command}");
+        assert!(next(client).starts_with(reply), "{command}");
+    }
+}
+
+#[test]
 fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
     let [mut caller, mut operator, mut other] = [0, 1, 1].map(|core| server.client_on(core));

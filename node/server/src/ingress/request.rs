@@ -91,13 +91,8 @@ pub fn choose_path(
     let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))
         if earlier == slot && !core.env.process().any_core_holds_writes()
             || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
-    let may_go = match path {
-        _ if command.cross_core == CrossCore::Exec || minds_messages => false,
-        Path::AnyCore => false,
-        _ => keys == KeySlots::None || is_on_same_way,
-    };
     client.expect_requests(true);
-    may_go.then_some(Path::Owner)
+    (is_on_same_way && path != Path::AnyCore && !minds_messages).then_some(Path::Owner)
 }
 
 /// The path of a request for any core, once its client is known to be permitted to have a script compiled.
