@@ -1,4 +1,4 @@
-//! The annotation that ends each write to an incremental file.
+//! The annotation that ends each write to an incremental file, and a base file of commands.
 //!
 //! ```text
 //! #=38 5c0f1a2b    the length and the CRC-32 of all bytes since the last of these two lines, or the start of the file

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rdb::format::{Family, Versions};
 use rdb::load::{Event, LoadError, Loader};
-use rdb::{Format, Usage, Writer, crc64};
+use rdb::{Format, Usage, Writer};
 use store::types::Limits;
 use store::{DbIndex, Entry, Value};
 
@@ -161,7 +161,7 @@ impl Output<'_> {
         while self.encoded.len() > rest {
             let mut bytes = Vec::new();
             self.encoded.take(STEP_BYTES, &mut bytes);
-            self.checksum = crc64::update(self.checksum, &bytes);
+            self.format.add_to(&mut self.checksum, &bytes);
             self.file.write_all(&bytes)?;
         }
         Ok(())
@@ -171,7 +171,7 @@ impl Output<'_> {
         self.format.end(&mut self.encoded);
         self.write_down_to(0)?;
         let mut seal = Vec::new();
-        self.format.seal(self.checksum, &mut seal);
+        self.format.seal(&self.checksum, &mut seal);
         self.file.write_all(&seal)
     }
 }

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use store::types::stream::write_producers;
 use store::{DbIndex, EntryRef};
 
+use crate::crc64;
 use crate::encode::{Encoder, kind_of};
 use crate::format::{Family, VERSION_VALKEY_MIN, op};
 use crate::snapshot::Format;
@@ -71,6 +72,7 @@ fn write_aux(name: &str, text: &[u8], out: &mut Writer) {
 
 impl Format for File {
     type Progress = Record;
+    type Checksum = u64;
 
     fn begin(&mut self, keys: u64, expires: u64, out: &mut Writer) {
         out.raw(magic(self.version).as_bytes());
@@ -110,11 +112,13 @@ impl Format for File {
         out.byte(op::EOF);
     }
 
-    fn has_checksum(&self) -> bool {
-        self.checksum
+    fn add_to(&self, checksum: &mut u64, bytes: &[u8]) {
+        if self.checksum {
+            *checksum = crc64::update(*checksum, bytes);
+        }
     }
 
-    fn seal(&self, checksum: u64, out: &mut Vec<u8>) {
+    fn seal(&self, checksum: &u64, out: &mut Vec<u8>) {
         out.extend_from_slice(&checksum.to_le_bytes());
     }
 }

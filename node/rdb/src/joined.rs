@@ -16,6 +16,7 @@ pub struct Records(pub File);
 
 impl Format for Records {
     type Progress = Record;
+    type Checksum = ();
 
     fn begin(&mut self, _keys: u64, _expires: u64, out: &mut Writer) {
         self.select(0, out);
@@ -31,11 +32,9 @@ impl Format for Records {
 
     fn end(&mut self, _out: &mut Writer) {}
 
-    fn has_checksum(&self) -> bool {
-        false
-    }
+    fn add_to(&self, _checksum: &mut (), _bytes: &[u8]) {}
 
-    fn seal(&self, _checksum: u64, _out: &mut Vec<u8>) {}
+    fn seal(&self, _checksum: &(), _out: &mut Vec<u8>) {}
 }
 
 /// A file that is being put together. It has the checksum so far, if one is wanted.

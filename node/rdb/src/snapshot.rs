@@ -29,13 +29,15 @@ use store::table::walk_place;
 use store::types::{Limits, Set};
 use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet};
 
-use crate::crc64;
 use crate::writer::Writer;
 
 /// The output format of a snapshot.
 pub trait Format {
     /// The progress of writing a record.
     type Progress: Default;
+
+    /// The checksum of the bytes so far.
+    type Checksum: Default;
 
     /// Writes the header, which selects database 0. `keys` and `expires` are its numbers of keys and of keys that expire.
     fn begin(&mut self, keys: u64, expires: u64, out: &mut Writer);
@@ -58,11 +60,11 @@ pub trait Format {
     /// Writes the data after the last record.
     fn end(&mut self, out: &mut Writer);
 
-    /// Whether a checksum of all bytes is needed.
-    fn has_checksum(&self) -> bool;
+    /// Adds the next bytes of the output to `checksum`.
+    fn add_to(&self, checksum: &mut Self::Checksum, bytes: &[u8]);
 
-    /// Writes the final bytes. `checksum` covers all bytes before, or is 0 if no checksum is needed.
-    fn seal(&self, checksum: u64, out: &mut Vec<u8>);
+    /// Writes the final bytes. All bytes before them were added to `checksum`.
+    fn seal(&self, checksum: &Self::Checksum, out: &mut Vec<u8>);
 }
 
 /// The operations on a snapshot that do not depend on its format. Single keys are those of the selected database.
@@ -126,7 +128,7 @@ pub struct Snapshot<F: Format> {
     /// Records that are written after the open one is complete.
     deferred: Writer,
     stage: Stage,
-    checksum: u64,
+    checksum: F::Checksum,
     keys_written: u64,
     keys_total: u64,
 }
@@ -224,7 +226,7 @@ impl<F: Format> Snapshot<F> {
             out,
             deferred: Writer::new(compress),
             stage: Stage::Records,
-            checksum: 0,
+            checksum: F::Checksum::default(),
             keys_written: 0,
             keys_total: count,
         }
@@ -260,11 +262,9 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
     fn take(&mut self, max: usize, out: &mut Vec<u8>) {
         let from = out.len();
         self.out.take(max, out);
-        if self.format.has_checksum() {
-            self.checksum = crc64::update(self.checksum, &out[from..]);
-        }
+        self.format.add_to(&mut self.checksum, &out[from..]);
         if self.stage == Stage::Ended && self.out.is_empty() {
-            self.format.seal(self.checksum, out);
+            self.format.seal(&self.checksum, out);
             self.stage = Stage::Sealed;
         }
     }

@@ -22,7 +22,7 @@ pub struct Log {
     pub(crate) manifest: PathBuf,
     /// Why it cannot be read.
     pub(crate) flaw: Option<Refusal>,
-    /// The base file. Only its beginning is read here.
+    /// The base file. If it is an RDB file, only its beginning is read here.
     pub base: Option<PathBuf>,
     pub(crate) base_core: Option<u16>,
     pub(crate) is_rewritten: bool,
@@ -157,6 +157,13 @@ impl Log {
             // The loader would take it for a file without commands.
             if fs::metadata(&path).map_err(unreadable)?.len() == 0 && base.name.ends_with(".rdb") {
                 return Err(unreadable(io::Error::other("it is empty")));
+            }
+            if base.name.ends_with(".base.aof") {
+                let end = File::open(&path).and_then(|file| aof::check(file, 0..u64::MAX, READ_BYTES));
+                // Any other damage is for the loader to find.
+                if let end @ End { bad_checksum: Some(_), .. } = end.map_err(unreadable)? {
+                    return Err(refusal::damaged_base(&path, &end));
+                }
             }
             self.base_core = read_field(&path, BASE_CORE).and_then(|core| core.parse().ok());
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use aof::{Anchor, ManifestError, Mismatch};
+use aof::{Anchor, End, ManifestError, Mismatch};
 use config::{Config, reason};
 
 use crate::{DataFiles, Home, Tail, name_of};
@@ -102,6 +102,12 @@ pub(crate) fn bad_manifest(path: &Path, error: &ManifestError) -> Refusal {
         details.extend([format!("Reading the manifest file, at line {line}"), format!(">>> '{text}'")]);
     }
     Refusal { message: error.to_string(), details, summary: format!("{}: {error}.", path.display()) }
+}
+
+pub(crate) fn damaged_base(path: &Path, end: &End) -> Refusal {
+    let (checksum, advice) = (end.describe_checksum(), without_aof(&path.with_file_name("")));
+    let what = format!("Bad file format reading the append only file {}.{checksum}", path.display());
+    Refusal::new(format!("{what} {advice}"), what)
 }
 
 pub(crate) fn retired_alone(manifest: &Path, name: &str) -> Refusal {

@@ -130,6 +130,29 @@ fn a_flipped_bit_in_the_last_write_is_named_by_the_server_and_the_tool() {
 }
 
 #[test]
+fn a_flipped_bit_in_a_base_file_of_commands_is_named() {
+    let mut pair = Pair::start(&["--appendonly", "yes", "--aof-use-rdb-preamble", "no"]);
+    pair.ask("MSET a 1000.00000000 b 2");
+    pair.ask("BGREWRITEAOF");
+    wait_until("it is rewritten", || (0..2).all(|core| pair.core(core).info("aof_rewrites") == "1"));
+    pair.process.kill();
+    let path = pair.path(1, "appendonlydir/appendonly.aof.2.base.aof");
+    let base = fs::read_to_string(&path).unwrap();
+    let commands = &base[..base.rfind("#=").unwrap_or(base.len())];
+    for (right, wrong) in [("1000.", "9000."), ("$13", "$93"), ("SET", "SEt")] {
+        fs::write(&path, base.replace(right, wrong)).unwrap();
+        assert_names(&pair.refusal(&[]), &["2.base.aof", &format!("checksum at offset {}", commands.len())]);
+    }
+    // Earlier versions wrote no checksum.
+    for end in ["#NOSUM\r\n", ""] {
+        fs::write(&path, commands.replace("1000.", "9000.") + end).unwrap();
+        pair.restart(&[]);
+        assert_eq!(pair.ask("MGET a b"), "*[9000.00000000, 2]");
+        pair.process.kill();
+    }
+}
+
+#[test]
 fn a_first_start_does_not_import_a_damaged_aof() {
     let mut pair = Pair::with_aof("no");
     pair.ask("SET a right");

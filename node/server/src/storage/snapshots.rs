@@ -97,6 +97,7 @@ pub(super) fn begin_snapshot_as<F>(
 where
     F: Format + 'static,
     F::Progress: 'static,
+    F::Checksum: 'static,
 {
     let slots = slots.unwrap_or_else(SlotSet::full);
     let image = Snapshot::new(format, core.data.keys(), slots, core.env.config().persistence.rdbcompression);

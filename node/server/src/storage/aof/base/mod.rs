@@ -5,7 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use ::aof::write_timestamp;
+use ::aof::{Checksum, write_timestamp};
 use bytes::Bytes;
 use rdb::{Format, Writer};
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
@@ -23,6 +23,7 @@ pub struct CommandFormat {
 
 impl Format for CommandFormat {
     type Progress = Rewriter;
+    type Checksum = Checksum;
 
     fn begin(&mut self, _keys: u64, _expires: u64, out: &mut Writer) {
         if let Some(now_s) = self.timestamp_s {
@@ -51,9 +52,11 @@ impl Format for CommandFormat {
 
     fn end(&mut self, _out: &mut Writer) {}
 
-    fn has_checksum(&self) -> bool {
-        false
+    fn add_to(&self, checksum: &mut Checksum, bytes: &[u8]) {
+        checksum.add(bytes);
     }
 
-    fn seal(&self, _checksum: u64, _out: &mut Vec<u8>) {}
+    fn seal(&self, checksum: &Checksum, out: &mut Vec<u8>) {
+        checksum.write(|piece| out.extend(piece));
+    }
 }
