@@ -72,12 +72,10 @@ impl Pause {
     pub fn start(&mut self, reason: PauseReason, until_ms: u64, scope: PauseScope) {
         let mut new = Period { reason, scope, until_ms };
         self.periods.retain(|old| {
-            // A pause of all commands may have ended already on the core that passes on the next CLIENT PAUSE.
-            let stays = old.reason != reason || old.scope == PauseScope::All && scope != old.scope;
-            if !stays {
+            if old.reason == reason {
                 (new.scope, new.until_ms) = (new.scope.max(old.scope), new.until_ms.max(old.until_ms));
             }
-            stays
+            old.reason != reason
         });
         self.periods.push(new);
     }
@@ -168,11 +166,11 @@ mod tests {
     }
 
     #[test]
-    fn a_pause_of_writes_does_not_prolong_one_of_all_commands() {
+    fn a_second_pause_for_one_reason_is_the_stricter_and_the_longer_of_both() {
         let mut pause = Pause::default();
         pause.start(PauseReason::Client, 50, PauseScope::All);
         pause.start(PauseReason::Client, 100, PauseScope::Writes);
-        assert!(!pause.take_expired(49) && pause.holds(0));
-        assert!(pause.take_expired(50) && !pause.holds(0) && pause.holds(MAY_WRITE));
+        assert!(!pause.take_expired(99) && pause.holds(0));
+        assert!(pause.take_expired(100) && !pause.is_on());
     }
 }
