@@ -9,6 +9,7 @@ use super::books::{Effect, Kind, Outcome, Reading, Source, Write};
 use super::checks::Judge;
 use super::history::{Aof, End, Ending, Files, Handover, History, Move};
 use super::scripts::has_interrupted;
+use super::setup::Shape;
 use super::tally::{
     AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
     NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, PARTED, REPLICA_IN_MOVE,
@@ -20,6 +21,8 @@ use super::topology::contains;
 const SYNC_LAG: Duration = Duration::from_secs(2);
 /// A replica that is in sync lacks at most a second of writes, as measured by pings that are 350 ms apart.
 const REPLICA_LAG: Duration = Duration::from_millis(1500);
+/// A replica tries to reach its master once a second, and the first try may find it loading.
+const RECONNECT: Duration = Duration::from_millis(2500);
 
 impl Judge<'_> {
     /// Why an acknowledged write may be gone.
@@ -334,6 +337,20 @@ impl Judge<'_> {
         let may_be_demoted =
             reading.node.is_ingress() && self.setup.has_replicas() && !self.setup.is_synchronous;
         reading.source == Source::Replica || reading.source == Source::Master && may_be_demoted
+    }
+
+    /// Whether a read may be from the ingress of a process of replicas, and show what is lost with their master. They keep
+    /// that after its restart, until they have synchronized again.
+    pub fn may_show_lost_writes(&self, reading: &Reading) -> bool {
+        let (History { ends, has_handovers, without_slots, .. }, node) = (self.history, reading.node);
+        let may_lack_slots = *has_handovers || without_slots.contains(&node.machine);
+        let is_missed = |end: &End| {
+            let lag = if may_lack_slots && end.machine != node.machine { RECONNECT } else { Duration::ZERO };
+            end.down.until.saturating_add(lag) >= reading.sent.at.time
+        };
+        let may_be_replica =
+            self.setup.shape == Shape::Pair || self.setup.has_replicas() && ends.iter().any(is_missed);
+        node.is_ingress() && may_be_replica && !self.setup.is_synchronous
     }
 
     /// A replica learns from the bus that a slot has moved, and from its master that the keys have.

@@ -6,7 +6,6 @@ use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, 
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
 use super::scripts::{self, SLOW_PUSH};
-use super::setup::Shape;
 use super::world::World;
 
 /// What a client asks for. A side is one of the two keys of a record.
@@ -511,10 +510,7 @@ impl Pending {
             judge.reading(&reading);
             Some(reading)
         })?;
-        // The ingress of a process of replicas serves reads, and what it shows may be lost with the master.
-        let is_one_down = world.history.borrow().ends.iter().any(|end| end.down.until >= self.sent.at.time);
-        let may_be_replica = world.setup.shape == Shape::Pair || world.setup.has_replicas() && is_one_down;
-        if !node.is_ingress() || !may_be_replica || world.setup.is_synchronous {
+        if !judge(world, |judge| judge.may_show_lost_writes(&reading)) {
             let (books, now) = (&mut *world.books.borrow_mut(), world.stamp());
             if source.is_master() {
                 books.enter_sightings(&reading, now);
