@@ -30,9 +30,13 @@ impl Judge<'_> {
         write.old_loss.or_else(|| self.new_loss(write))
     }
 
-    /// Why the function library may be gone. It was loaded before the first write, and made as safe.
+    /// Why the function library may be gone. It was loaded on all masters just before the first write, whose WAITAOF has
+    /// covered only one process.
     pub fn library_loss(&self) -> Option<Exception> {
-        self.history.library_loss.or_else(|| self.new_loss(&self.books.writes.first()?.as_first_sent()))
+        let first = self.books.writes.first().map(Write::as_first_sent);
+        let library =
+            first.map(|first| Write { is_synced: first.is_synced && self.setup.is_standalone(), ..first });
+        self.history.library_loss.or_else(|| self.new_loss(&library?))
     }
 
     fn new_loss(&self, write: &Write) -> Option<Exception> {
