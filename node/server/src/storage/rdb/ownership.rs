@@ -49,6 +49,16 @@ pub fn resolve_claims(claims: &mut [Claim]) {
             loser.taken.insert(slot);
         }
     }
+    // A replica of the source may not have heard of the move either, and has deleted the keys that MIGRATE has moved.
+    let masters = claims.iter().filter(|claim| claim.is_master);
+    let staying: SlotSet =
+        masters.flat_map(|claim| claim.slots.iter().filter(|slot| !claim.leaving.contains(*slot))).collect();
+    for replica in claims.iter_mut().filter(|claim| !claim.is_master) {
+        if replica.slots.iter().any(|slot| staying.contains(slot)) {
+            probe::mark(Mark::SaveFindsSlotTwice);
+            replica.slots = replica.slots.iter().filter(|slot| !staying.contains(*slot)).collect();
+        }
+    }
 }
 
 /// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
@@ -133,5 +143,15 @@ mod tests {
             assert_eq!((&claims[winner].slots, &claims[1 - winner].taken), (&slots, &slots));
             assert!(claims[1 - winner].slots.is_empty());
         }
+    }
+
+    #[test]
+    fn a_replica_does_not_hold_a_slot_that_stays_with_a_master_of_its_process() {
+        let slots = |range: std::ops::Range<u16>| -> SlotSet { range.filter_map(Slot::new).collect() };
+        let master = Claim { is_master: true, slots: slots(0..2), leaving: slots(1..2), ..Claim::default() };
+        let mut claims = [master, Claim { slots: slots(0..3), ..Claim::default() }];
+        resolve_claims(&mut claims);
+        assert!(claims[1].taken.is_empty(), "it keeps what its master has sent");
+        assert_eq!(claims.map(|claim| claim.slots), [slots(0..2), slots(1..3)]);
     }
 }

@@ -23,7 +23,10 @@ impl Search {
 
     /// The slots to read from `file`.
     pub fn wanted(&self, file: &Holding) -> SlotSet {
-        let is_wanted = |slot: &Slot| file.stamp > self.own.stamp || !self.own.slots.contains(*slot);
+        // The files of one save are of one moment. In earlier versions, that of a replica could name the slot of a master.
+        let is_of_same_save = self.own.stamp > 0 && file.commit.contains(&self.own.stamp);
+        let is_newer = file.stamp > self.own.stamp && !is_of_same_save;
+        let is_wanted = |slot: &Slot| is_newer || !self.own.slots.contains(*slot);
         self.open_in(file).iter().filter(is_wanted).collect()
     }
 
@@ -72,6 +75,14 @@ mod tests {
             wanted
         });
         assert_eq!(read, [slots(&[1]), slots(&[]), slots(&[3])]);
+    }
+
+    #[test]
+    fn a_file_of_the_same_save_is_not_newer() {
+        let search = Search::new(slots(&[1, 2]), Holding::whole(20, slots(&[1])));
+        let of_replica = |commit| Holding { commit, ..Holding::whole(30, slots(&[1, 2])) };
+        assert_eq!(search.wanted(&of_replica(vec![0, 20])), slots(&[2]));
+        assert_eq!(search.wanted(&of_replica(vec![0, 25])), slots(&[1, 2]));
     }
 
     #[test]
