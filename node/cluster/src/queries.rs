@@ -99,6 +99,11 @@ impl Cluster {
         &self.nodes[self.my_master()].slots
     }
 
+    /// The config epoch with which those slots are claimed.
+    pub fn shard_epoch(&self) -> u64 {
+        self.node_epoch(self.me)
+    }
+
     /// The host and port for MOVED and ASK, as set by `cluster-preferred-endpoint-type`.
     pub fn endpoint<'a>(&self, node: &'a Node, asker: ClientTransport) -> (&'a str, u16) {
         let host = match self.config.preferred_endpoint {

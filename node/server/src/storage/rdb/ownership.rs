@@ -17,6 +17,7 @@ use crate::keyspace::Data;
 #[derive(Debug, Clone, Default)]
 pub struct Claim {
     pub is_master: bool,
+    /// Its config epoch, or that of its master.
     epoch: u64,
     /// The slots that it serves, or its master does.
     pub slots: SlotSet,
@@ -30,7 +31,8 @@ pub struct Claim {
     pub taken: SlotSet,
 }
 
-/// Leaves each slot to one of the masters that serve it. The source of a move hears of its end later than the target.
+/// Leaves each slot to one of the masters that serve it. The source of a move hears of its end later than the target, and so
+/// do the replicas of the source.
 pub fn resolve_claims(claims: &mut [Claim]) {
     let (mut seen, mut contested) = (SlotSet::default(), SlotSet::default());
     for slot in claims.iter().filter(|claim| claim.is_master).flat_map(|claim| claim.slots.iter()) {
@@ -49,14 +51,16 @@ pub fn resolve_claims(claims: &mut [Claim]) {
             loser.taken.insert(slot);
         }
     }
-    // A replica of the source may not have heard of the move either, and has deleted the keys that MIGRATE has moved.
-    let masters = claims.iter().filter(|claim| claim.is_master);
-    let staying: SlotSet =
-        masters.flat_map(|claim| claim.slots.iter().filter(|slot| !claim.leaving.contains(*slot))).collect();
-    for replica in claims.iter_mut().filter(|claim| !claim.is_master) {
-        if replica.slots.iter().any(|slot| staying.contains(slot)) {
-            probe::mark(Mark::SaveFindsSlotTwice);
-            replica.slots = replica.slots.iter().filter(|slot| !staying.contains(*slot)).collect();
+    // A replica lags behind a master of its process, unless its own master has taken the slot from that one.
+    let (masters, replicas): (Vec<_>, Vec<_>) = claims.iter_mut().partition(|claim| claim.is_master);
+    for replica in replicas {
+        for master in &masters {
+            let is_ahead = |slot: &Slot| master.leaving.contains(*slot) && replica.epoch > master.epoch;
+            let lagging = master.slots.iter().filter(|slot| replica.slots.contains(*slot) && !is_ahead(slot));
+            for slot in Vec::from_iter(lagging) {
+                probe::mark(Mark::SaveFindsSlotTwice);
+                replica.slots.remove(slot);
+            }
         }
     }
 }
@@ -64,9 +68,6 @@ pub fn resolve_claims(claims: &mut [Claim]) {
 /// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
 pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
     let myself = cluster.myself();
-    // A replica that lags must not count beside its master in the same process.
-    let counts =
-        |slot: &Slot| (myself.is_master() || !is_in_process(cluster, *slot)) && !arriving.contains(*slot);
     let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
     let mut parts = SlotSet::default();
     if cluster.has_open_slots() && myself.is_master() {
@@ -76,8 +77,8 @@ pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) ->
     }
     Claim {
         is_master: myself.is_master(),
-        epoch: myself.config_epoch,
-        slots: cluster.shard_slots().iter().filter(counts).collect(),
+        epoch: cluster.shard_epoch(),
+        slots: cluster.shard_slots().iter().filter(|slot| !arriving.contains(*slot)).collect(),
         leaving: myself.slots.iter().filter(is_leaving).collect(),
         parts,
         arriving,
@@ -146,12 +147,15 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_does_not_hold_a_slot_that_stays_with_a_master_of_its_process() {
+    fn a_replica_holds_the_slot_of_a_master_of_its_process_only_if_its_own_master_has_taken_it() {
         let slots = |range: std::ops::Range<u16>| -> SlotSet { range.filter_map(Slot::new).collect() };
-        let master = Claim { is_master: true, slots: slots(0..2), leaving: slots(1..2), ..Claim::default() };
-        let mut claims = [master, Claim { slots: slots(0..3), ..Claim::default() }];
-        resolve_claims(&mut claims);
-        assert!(claims[1].taken.is_empty(), "it keeps what its master has sent");
-        assert_eq!(claims.map(|claim| claim.slots), [slots(0..2), slots(1..3)]);
+        let (all, leaving) = (slots(0..2), slots(1..2));
+        let master = Claim { is_master: true, epoch: 5, slots: all.clone(), leaving, ..Claim::default() };
+        for (epoch, held) in [(4, 2..3), (5, 2..3), (6, 1..3)] {
+            let mut claims = [master.clone(), Claim { epoch, slots: slots(0..3), ..Claim::default() }];
+            resolve_claims(&mut claims);
+            assert!(claims[1].taken.is_empty(), "it keeps what its master has sent");
+            assert_eq!(claims.map(|claim| claim.slots), [all.clone(), slots(held)], "epoch {epoch}");
+        }
     }
 }
