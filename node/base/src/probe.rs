@@ -87,6 +87,8 @@ marks! {
     RequestAwaitsLogs,
     /// A coordinator gives up waiting for a busy core.
     CoreIsTooLateToBeHeld,
+    /// A function was confined on the core of its client, and is not on that of its keys.
+    FunctionIsReplacedOnItsWay,
     /// A script that began without the lock needs a key outside its slot.
     ScriptLeavesSlot,
     /// Other requests run before such a script has the lock.

@@ -356,6 +356,11 @@ impl Engine {
         })
     }
 
+    /// A number that is the same for engines with the same libraries, and hardly ever otherwise.
+    pub fn libraries_digest(&self) -> u32 {
+        self.functions.digest()
+    }
+
     /// Finds a function by name, ignoring case.
     pub fn find_function(&self, name: &[u8]) -> Option<Rc<Function>> {
         self.functions.find(name).cloned()

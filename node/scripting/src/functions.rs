@@ -9,6 +9,7 @@ use std::ffi::c_int;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use sha1_smol::Sha1;
 
 use crate::flags::Flags;
 use crate::lua::{Kind, NativeError, RegistryRef, Stack};
@@ -57,6 +58,7 @@ pub(crate) struct Functions {
     /// Functions by lower-case name.
     by_name: HashMap<String, Rc<Function>>,
     bytes: usize,
+    digest: u32,
 }
 
 /// The metadata in the first line of a library.
@@ -132,6 +134,11 @@ impl Library {
         self.functions.iter().for_each(|function| stack.release(&function.callback));
     }
 
+    fn digest(&self) -> u32 {
+        let [a, b, c, d, ..] = Sha1::from(&self.code).digest().bytes();
+        u32::from_le_bytes([a, b, c, d])
+    }
+
     fn bytes(&self) -> usize {
         let function = |f: &Rc<Function>| {
             size_of::<Function>() + 2 * f.name.len() + f.description.as_ref().map_or(0, Vec::len)
@@ -146,7 +153,8 @@ impl Library {
 impl Functions {
     /// Finds a function by name, ignoring case.
     pub fn find(&self, name: &[u8]) -> Option<&Rc<Function>> {
-        self.by_name.get(&std::str::from_utf8(name).ok()?.to_ascii_lowercase())
+        let name = std::str::from_utf8(name).ok()?;
+        self.by_name.get(name).or_else(|| self.by_name.get(&name.to_ascii_lowercase()))
     }
 
     /// Finds a library by name.
@@ -167,6 +175,11 @@ impl Functions {
     /// Memory of names, descriptions and code, in bytes.
     pub fn memory(&self) -> usize {
         self.bytes
+    }
+
+    /// A number that stands for the code of all libraries.
+    pub fn digest(&self) -> u32 {
+        self.digest
     }
 
     /// Adds all of `added`, or none if there is a name conflict. With `replace`, they replace libraries of the same
@@ -204,6 +217,7 @@ impl Functions {
 
     fn link(&mut self, library: Library) {
         self.bytes += library.bytes();
+        self.digest ^= library.digest();
         for function in &library.functions {
             self.by_name.insert(function.name.to_ascii_lowercase(), function.clone());
         }
@@ -213,6 +227,7 @@ impl Functions {
     fn take(&mut self, name: &str) -> Option<Library> {
         let library = self.libraries.remove(name)?;
         self.bytes -= library.bytes();
+        self.digest ^= library.digest();
         for function in &library.functions {
             self.by_name.remove(&function.name.to_ascii_lowercase());
         }

@@ -48,10 +48,10 @@ pub fn forward(
     core_index: u16,
     via: Via,
 ) -> CommandResult {
-    let mut confined = None;
+    let mut warrant = None;
     if command.is_script() {
         notify_monitors_of_script(core, client, command, args, core_index);
-        confined = core.scripting.confined_script(core.env.config(), command, args);
+        warrant = core.scripting.warrant(core.env.config(), command, args);
     } else if !matches!(command.run, Run::Data(_)) {
         return core.telemetry.reject_command(command, NOT_FORWARDED);
     }
@@ -67,17 +67,15 @@ pub fn forward(
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
     let header = Header {
-        is_confined: confined.is_some(),
+        is_confined: warrant.is_some(),
         ..header_of(&core.tracking, client, kind, command, slot, reply_seq)
     };
-    let (words, with_body): (Words<'_>, Args<'_>);
-    let args = match &confined {
-        // The sibling may lack a script that has come here by EVAL.
-        Some(script) => {
-            let body = if args[1] == script.body { &[] } else { &script.body[..] };
-            words = args.iter().copied().chain([body]).collect();
-            with_body = Args::new(&words);
-            &with_body
+    let (words, with_warrant): (Words<'_>, Args<'_>);
+    let args = match &warrant {
+        Some(warrant) => {
+            words = args.iter().copied().chain([warrant.as_bytes()]).collect();
+            with_warrant = Args::new(&words);
+            &with_warrant
         }
         None => args,
     };
@@ -91,7 +89,7 @@ pub fn forward(
         run_here_later(core, &header, args);
         // The next command for this slot would run at once.
         client.set_ahead(Ahead::Unordered);
-    } else if is_large && confined.is_none() {
+    } else if is_large && warrant.is_none() {
         core.ingress.large_request =
             Some((core_index, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));
     } else {

@@ -63,8 +63,13 @@ pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool)
         if frames.len() <= unforeseen {
             unforeseen = prefetch_frames(core, frames);
         }
-        let header = frame::read_request_into(&mut frames, &mut words);
+        let mut header = frame::read_request_into(&mut frames, &mut words);
         let whole = &start[..start.len() - frames.len()];
+        if header.is_confined && !core.scripting.accept_warrant(header.command(), &Args::new(&words)) {
+            probe::mark(Mark::FunctionIsReplacedOnItsWay);
+            header.is_confined = false;
+            words.pop();
+        }
         core.propagation.set_pipeline_step(header.step);
         core.telemetry.begin_request(whole.len());
         if !try_forwarded(
@@ -197,11 +202,11 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
         return Err(Obstacle::Later);
     }
     make_room(core);
-    // Its flags decide whether it may run.
-    if header.is_confined {
-        core.scripting.adopt_script(args[1], args[args.len() - 1]);
-    }
     match header.kind {
+        // The digests of two different sets of libraries are the same.
+        Kind::Run if request.is_ordered && !header.is_confined && header.command().is_script() => {
+            Err(Obstacle::Later)
+        }
         // BUSY is for other clients. The pipeline of the script's own client would go on without this command.
         Kind::Run | Kind::Asking
             if !request.is_ordered && core.scripting.suspended_caller() == Some(header.session) =>

@@ -85,7 +85,10 @@ pub fn choose_path(
         return Some(Path::Outbox);
     }
     if !client.awaits_commands() {
-        return core.order_earlier_commands(client, is_in_outbox).then_some(path);
+        // A transaction that changes what is known of a script can run meanwhile.
+        let is_ordered = core.order_earlier_commands(client, is_in_outbox);
+        return is_ordered
+            .then(|| if command.is_script() { path_of(core, client, command, args, keys) } else { path });
     }
     // Messages for one slot take one way, unless its keys are moving.
     let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))

@@ -12,6 +12,7 @@ use crate::ingress::fan_out::{Plan, plan_of};
 use crate::ingress::request::path_of;
 use crate::ingress::{Path, submit_pipelines, take_replies};
 use crate::process::listeners::ListenerKind;
+use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy};
 use crate::{blocking, route};
 
 /// Two cores on one thread, and a client on the ingress of the first.
@@ -385,6 +386,40 @@ fn a_pipeline_takes_effect_on_all_its_cores_at_one_moment() {
     submit_pipelines(&mut pair.cores[0]);
     assert!(pair.cores.iter().all(|core| core.mesh.gates().queued() == 1));
     assert_eq!(pair.exchange(), ":1 :1 :2");
+}
+
+impl Pair {
+    /// Gives one core the function `count`, which begins with `preamble`.
+    fn load_counter(&mut self, core: usize, preamble: &str) {
+        let function = format!("function(keys) {preamble} return redis.call('INCR', keys[1]) end");
+        let code = [format!("#!lua name=l\nredis.register_function('count', {function})").into_bytes()];
+        let (core, scope) = (&mut self.cores[core], LibraryScope { runs: true, stores_at: None });
+        core.scripting.change_libraries(LibraryChange::Load(&code, RestorePolicy::Replace), scope).unwrap();
+        core.update_gate();
+    }
+}
+
+#[test]
+fn a_pipeline_of_short_functions_passes_the_gates() {
+    let mut pair = Pair::with_open_gates();
+    (0..2).for_each(|core| pair.load_counter(core, ""));
+    pair.send_pipeline(&["FCALL count 1 a", "FCALL COUNT 1 b", "FCALL count 1 a"]);
+    submit_pipelines(&mut pair.cores[0]);
+    assert!(pair.cores.iter().all(|core| core.mesh.gates().queued() == 1));
+    assert_eq!(pair.exchange(), ":1 :1 :2");
+}
+
+#[test]
+fn a_function_that_is_replaced_on_its_way_can_be_suspended_and_keeps_its_place() {
+    let mut pair = Pair::with_open_gates();
+    pair.ask_sibling("CONFIG SET busy-reply-threshold 1");
+    pair.cores[1].mesh.gates_mut().end_closure();
+    (0..2).for_each(|core| pair.load_counter(core, ""));
+    pair.send_pipeline(&["FCALL count 1 a", "INCR b"]);
+    pair.load_counter(1, "while true do end");
+    assert_eq!(pair.exchange(), "");
+    assert!(pair.cores[1].scripting.is_suspended());
+    assert_eq!(pair.cores[0].data.keys().total_in_slot(base::key_slot(b"b")), 0);
 }
 
 #[test]

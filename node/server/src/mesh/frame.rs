@@ -71,7 +71,7 @@ pub struct Header {
     /// Whether the command counts in the statistics. False for parts of a command that is counted by the sender.
     pub counts: bool,
 
-    /// Whether it runs a confined script. The text of that is an extra last argument, which is empty if the call has it.
+    /// Whether it runs a confined script. Its warrant (`scripts::confined`) is an extra last argument.
     pub is_confined: bool,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,

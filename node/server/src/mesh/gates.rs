@@ -45,6 +45,8 @@ pub enum Admits {
 pub struct Promise {
     pub admits: Admits,
     pub has_aof: bool,
+    /// The digest of its function libraries.
+    pub libraries: u32,
     /// It changes whenever the slots change while the gate is open.
     pub version: [usize; 3],
 }
@@ -105,6 +107,8 @@ pub struct SlotUse {
     pub slot: Slot,
     /// It may write a key for which clients can block.
     pub may_fill: bool,
+    /// For a function: the digest of the libraries in which it is confined.
+    pub libraries: Option<u32>,
 }
 
 /// What is queued at one moment.
@@ -149,6 +153,7 @@ struct Entry {
 impl Entry {
     fn has(&self, used: &SlotUse, piece: &Piece) -> bool {
         self.slots.contains(used.slot)
+            && used.libraries.is_none_or(|digest| digest == self.promise.libraries)
             && !(used.may_fill && self.awaited.binary_search(&used.slot).is_ok())
             && (piece.needs == Admits::Commands
                 || piece.reply_to.is_none()
@@ -443,7 +448,12 @@ mod tests {
         let mut pieces = Pieces::default();
         (0..gates.all.len() as u16).for_each(|core| pieces.of(core, 0).needs = Admits::Writes);
         pieces.of(1, 0).reply_to = Some((SessionId { core: 0, index: 0, generation: 0 }, 0));
-        pieces.slots.push(SlotUse { core: 1, slot: Slot::new(slot).unwrap(), may_fill: false });
+        pieces.slots.push(SlotUse {
+            core: 1,
+            slot: Slot::new(slot).unwrap(),
+            may_fill: false,
+            libraries: None,
+        });
         gates.queue(&mut pieces, || Some(0))
     }
 

@@ -2,17 +2,19 @@
 //!
 //! A script that has written cannot be undone, so that must be known beforehand. Its text proves it if every key of every
 //! command that it calls is an element of KEYS (`scripting::outline`).
-
-use std::rc::Rc;
+//!
+//! The core of the client has the proof, and the owner of the keys runs the call. So the call of a confined script takes a
+//! *warrant* along: the text of the script, or for a function the digest of the libraries, which the owner's gate must show.
 
 use base::key_slot;
+use bytes::Bytes;
 use commands::Args;
 use commands::table::{CommandRef, Run, ServerCommand};
 use config::{Config, ParallelScripts};
-use scripting::{Flags, Script};
+use scripting::Flags;
 
 use crate::scripts::Scripting;
-use crate::scripts::prepare::Code;
+use crate::scripts::prepare::{Code, is_function};
 use crate::scripts::reach::has_tag;
 use crate::scripts::summary::{Source, Summary};
 
@@ -21,7 +23,7 @@ use crate::scripts::summary::{Source, Summary};
 pub enum ScriptKeys {
     /// It uses only those that it declares, and ends soon. It is never suspended, so it runs like a command.
     Confined,
-    /// It uses only those that it declares. A function is never more than that: another core may have another version.
+    /// It uses only those that it declares.
     Declared,
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
@@ -58,10 +60,10 @@ impl Scripting {
             config.ingress_parallel_scripts == ParallelScripts::Tagged && !code.has(Flags::ALLOW_CROSS_SLOT);
         let [keys, argv] = keys_and_argv(args).unwrap_or_default();
         let is_declared = |source: &Source| matches!(source, Source::Declared(_)) || source.is_message(argv);
-        match code {
+        match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
             _ if !summary.stays_with_keys || keys.is_empty() && !summary.ends_soon => ScriptKeys::Unknown,
-            Code::Script(_) if summary.is_confined() => ScriptKeys::Confined,
+            _ if summary.is_confined() => ScriptKeys::Confined,
             _ if summary.keys.iter().all(|(source, _)| is_declared(source)) => ScriptKeys::Declared,
             _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, keys, argv) => {
                 ScriptKeys::Tagged
@@ -70,24 +72,56 @@ impl Scripting {
         }
     }
 
-    /// The script of a call that runs as a confined one.
-    pub fn confined_script(
-        &self,
-        config: &Config,
-        command: CommandRef,
-        args: &Args<'_>,
-    ) -> Option<Rc<Script>> {
-        let Code::Script(script) = self.known_code(command, args)? else { return None };
+    /// The warrant of a call that runs as a confined one. It is empty if the call has the text.
+    pub fn warrant(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> Option<Warrant> {
         let is_proof_used = config.ringmaster.ingress_parallel_scripts != ParallelScripts::Yes;
-        (is_proof_used && Summary::of(&script.text).is_confined()).then_some(script)
+        let code = self.known_code(command, args).filter(|code| Summary::of(code.text()).is_confined());
+        Some(match code.filter(|_| is_proof_used)? {
+            Code::Script(script) if args[1] == script.body => Warrant::Text(Bytes::new()),
+            Code::Script(script) => Warrant::Text(script.body.clone()),
+            Code::Function(_) => Warrant::Libraries(self.libraries_digest().to_le_bytes()),
+        })
     }
 
-    /// Loads a script that a sibling has sent along with its SHA-1, unless this core has it.
-    pub fn adopt_script(&mut self, sha: &[u8], body: &[u8]) {
-        if !body.is_empty() && self.engine.script_of_sha(sha).is_none() {
-            // It has compiled there. If memory is short here, the call fails with NOSCRIPT.
-            let _ = self.engine.load_script(body, false);
+    /// Takes the warrant of a sibling, which is the last of `args`. Returns false if the function is not confined here.
+    pub fn accept_warrant(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
+        if is_function(command) {
+            let function = self.engine.find_function(args[1]);
+            return function.is_none_or(|function| Summary::of(&function.text).is_confined());
         }
+        let text = args[args.len() - 1];
+        if !text.is_empty() && self.engine.script_of_sha(args[1]).is_none() {
+            // It has compiled there. If memory is short here, the call fails with NOSCRIPT.
+            let _ = self.engine.load_script(text, false);
+        }
+        true
+    }
+
+    /// What stands for the libraries that this core runs. It must close its gate before that changes.
+    #[inline]
+    pub fn libraries_digest(&self) -> u32 {
+        self.engine.libraries_digest()
+    }
+}
+
+/// What the call of a confined script takes to the owner of its keys, as a further argument.
+pub enum Warrant {
+    Text(Bytes),
+    Libraries([u8; 4]),
+}
+
+impl Warrant {
+    pub fn as_bytes(&self) -> &[u8] {
+        match self {
+            Warrant::Text(text) => text,
+            Warrant::Libraries(digest) => digest,
+        }
+    }
+
+    /// The digest that a call with a warrant needs, if it is that of a function.
+    #[inline]
+    pub fn libraries_of(command: CommandRef, args: &Args<'_>) -> Option<u32> {
+        is_function(command).then(|| args[args.len() - 1].try_into().ok())?.map(u32::from_le_bytes)
     }
 }
 
@@ -163,9 +197,7 @@ mod tests {
             let is_confined = |keys: &[u8]| {
                 let words: [&[u8]; 5] = [b"EVAL", body.as_bytes(), keys, b"a", b"b"];
                 let args = &Args::new(&words);
-                core.scripting
-                    .confined_script(core.env.config(), CommandRef::resolve(args).unwrap(), args)
-                    .is_some()
+                core.scripting.warrant(core.env.config(), CommandRef::resolve(args).unwrap(), args).is_some()
             };
             assert_eq!((is_confined(b"1"), is_confined(b"2")), (expected, expected), "{body}");
         }

@@ -61,7 +61,7 @@ use crate::client::connection::Client;
 use crate::core::Core;
 use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
-pub use crate::scripts::confined::ScriptKeys;
+pub use crate::scripts::confined::{ScriptKeys, Warrant};
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::end_reservation;
 pub use crate::scripts::prepare::{run_script, script_of_sha};

@@ -134,6 +134,11 @@ pub fn run_script(
     Ok(())
 }
 
+#[inline]
+pub(super) fn is_function(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo))
+}
+
 /// The script or function of a call, and the number of its keys.
 pub(super) fn find_code(
     core: &mut Core,
@@ -141,7 +146,7 @@ pub(super) fn find_code(
     args: &Args<'_>,
 ) -> Result<(Code, usize), Error> {
     // For scripts a malformed number of keys is reported before an unknown script, for functions after it.
-    if matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo)) {
+    if is_function(command) {
         let function = core.scripting.engine.find_function(args[1]).ok_or(NO_FUNCTION)?;
         return Ok((Code::Function(function), count_keys(args, BAD_KEYS)?));
     }

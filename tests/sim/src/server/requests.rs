@@ -202,13 +202,14 @@ impl Operation {
         let transaction =
             |commands: Vec<Command>| [vec!["MULTI".into()], commands, vec!["EXEC".into()]].concat();
         // The ingress runs such a script without its lock, once it knows the text.
-        let add_by_script = |side: usize| {
-            let script = format!("return redis.call('{name}', KEYS[1], unpack(ARGV))");
-            eval(&script, &format!("1 {} {arguments}", record.keys[side]))
-        };
+        let add_by_script =
+            |side: usize| eval(&scripts::single(name), &format!("1 {} {arguments}", record.keys[side]));
         let is_variant = sent.at.tick.is_multiple_of(4);
         let line = match self {
             Operation::Add { side } if is_variant => return vec![add_by_script(side)],
+            Operation::Add { side } if sent.at.tick % 8 == 1 => {
+                format!("FCALL single_{name} 1 {} {arguments}", record.keys[side])
+            }
             Operation::Transaction if is_variant => return transaction(vec![add(0), add_by_script(1)]),
             // The second key goes to the core of the first, and back.
             Operation::Transaction if has_all_keys && sent.at.tick % 8 == 1 => {

@@ -43,15 +43,31 @@ pub fn building(name: &str, version: u64) -> String {
     format!("{} -- {version}", text(&format!("'{name}'"), keys, &format!("{COMPUTE} {ANNOUNCE}")))
 }
 
-/// A library of opaque functions, `add0` to `add2`, and one of plain functions that are named after their commands.
-pub fn libraries() -> [String; 2] {
-    let function = |name: &str, body: String| {
-        format!("redis.register_function('{name}', function(KEYS, ARGV) {body} end)\n")
-    };
+const COMMANDS: [&str; 5] = ["APPEND", "RPUSH", "XADD", "HINCRBY", "ZINCRBY"];
+
+/// A script that adds an element to one key. Its text shows that it ends soon.
+pub fn single(name: &str) -> String {
+    format!("return redis.call('{name}', KEYS[1], unpack(ARGV))")
+}
+
+fn function(name: &str, body: String) -> String {
+    format!("redis.register_function('{name}', function(KEYS, ARGV) {body} end)\n")
+}
+
+/// A library of such functions, `single_APPEND` and so on. In the version that `loops`, their texts do not show that.
+pub fn single_library(loops: bool) -> String {
+    let preamble = if loops { "while false do end" } else { "" };
+    let functions =
+        COMMANDS.map(|name| function(&format!("single_{name}"), format!("{preamble} {}", single(name))));
+    format!("#!lua name=single\n{}", functions.concat())
+}
+
+/// That library, one of opaque functions, `add0` to `add2`, and one of plain functions that are named after their commands.
+pub fn libraries() -> [String; 3] {
     let opaque = [0, 1, 2].map(|keys| function(&format!("add{keys}"), opaque(keys)));
-    let plain =
-        ["APPEND", "RPUSH", "XADD", "HINCRBY", "ZINCRBY"].map(|name| function(name, plain(name, 2, true)));
-    [format!("#!lua name=opaque\n{}", opaque.concat()), format!("#!lua name=plain\n{}", plain.concat())]
+    let plain = COMMANDS.map(|name| function(name, plain(name, 2, true)));
+    let [opaque, plain] = [opaque.concat(), plain.concat()];
+    [format!("#!lua name=opaque\n{opaque}"), format!("#!lua name=plain\n{plain}"), single_library(false)]
 }
 
 /// Whether a process has logged that other requests ran in the middle of the script of a write.

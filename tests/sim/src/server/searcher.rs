@@ -7,6 +7,7 @@ use super::checks::{self, INDEX_IS_TRUE};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::plan::Step;
+use super::scripts;
 use super::tally::{NOT_FOLLOWED, OLD_TIME, STALE_READ};
 use super::world::World;
 
@@ -168,6 +169,10 @@ impl Searcher {
         match round % 8 {
             _ if !world.setup.is_standalone() => {}
             0 | 3 => _ = world.ask(port, Command::from("FUNCTION LOAD REPLACE").with(version)).await?,
+            step @ (1 | 2 | 4 | 5) => {
+                let library = scripts::single_library(matches!(step, 1 | 4));
+                world.ask(port, Command::from("FUNCTION LOAD REPLACE").with(library)).await?;
+            }
             6 => _ = world.ask(port, "FUNCTION DELETE version").await?,
             _ => {}
         }

@@ -108,7 +108,7 @@ impl Plan {
         for slot in keys_of(command, args).into_iter().map(key_slot) {
             let core_index = owner_of(core, slot)?;
             owners.push(core_index);
-            self.all.slots.push(SlotUse { core: core_index, slot, may_fill });
+            self.all.slots.push(SlotUse { core: core_index, slot, may_fill, libraries: None });
         }
         let first = *owners.first()?;
         if owners.iter().all(|core| *core == first) {

@@ -57,7 +57,7 @@ impl Core {
     #[inline]
     pub fn update_gate(&mut self) -> bool {
         let admits = admits(self);
-        let Core { env, mesh, cluster, blocked, migration, .. } = self;
+        let Core { env, mesh, cluster, blocked, migration, scripting, .. } = self;
         mesh.gates_mut().show_unserved(blocked.has_written_keys());
         if admits == Admits::Messages {
             return mesh.gates_mut().show(Promise::default(), Default::default);
@@ -67,14 +67,12 @@ impl Core {
         // A core closes its gate before it loses a slot or begins to move one, so the same numbers mean the same slots.
         let version =
             [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited_version];
-        mesh.gates_mut().show(
-            Promise { admits, has_aof: env.config().persistence.appendonly, version },
-            || {
-                let mut slots = cluster.shard_slots().clone();
-                busy.chain(cluster.open_slots()).for_each(|slot| _ = slots.remove(slot));
-                (slots, awaited.collect())
-            },
-        )
+        let (has_aof, libraries) = (env.config().persistence.appendonly, scripting.libraries_digest());
+        mesh.gates_mut().show(Promise { admits, has_aof, libraries, version }, || {
+            let mut slots = cluster.shard_slots().clone();
+            busy.chain(cluster.open_slots()).for_each(|slot| _ = slots.remove(slot));
+            (slots, awaited.collect())
+        })
     }
 
     /// Whether this core could promise any transaction on `slot`.
