@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use Step::{Gather, Job, Suspend, Visit};
+use Step::{Brief, Gather, Job, Suspend, Visit};
 use lock::{CoordinatorLock, Threads};
 use loom::cell::UnsafeCell;
 use loom::sync::Notify;
@@ -83,6 +83,8 @@ struct Core {
 }
 
 enum Step {
+    /// As the first step: the lock is on this sibling only.
+    Brief(u16),
     /// These siblings are held, unless one is late.
     Gather(&'static [u16]),
     /// These cores run a job.
@@ -97,7 +99,7 @@ type Transaction = &'static [Step];
 
 struct Process {
     lock: CoordinatorLock,
-    /// Only the coordinator uses it.
+    /// Only a coordinator with the lock on all cores uses it.
     commits: Counter,
     /// By core. The coordinator uses them too while it holds that core, as it does with lent values.
     keys: Vec<Counter>,
@@ -111,6 +113,7 @@ impl Process {
     }
 
     fn run_job(&self, core: &mut Core, cores: &[u16], visits: bool) {
+        self.lock.reach(core.index as u16, &cores.iter().copied().collect());
         let data: Vec<Counter> = self.cores().map(|_| Counter::default()).collect();
         let job = &|state: &mut dyn Any| {
             let core = state.downcast_mut::<Core>().unwrap();
@@ -119,11 +122,11 @@ impl Process {
             data[core.index].increment();
         };
         match visits {
-            // SAFETY: the job uses nothing of a thread, and the lock is on all cores.
+            // SAFETY: the job uses nothing of a thread, and the lock is on these cores.
             true => unsafe { self.lock.visit(core.index as u16, core, cores, job) },
             false => {
                 cores.iter().for_each(|other| self.lock.recall(*other));
-                // SAFETY: the lock is on all cores.
+                // SAFETY: the lock is on these cores.
                 unsafe { self.lock.run(core.index as u16, core, cores, job) };
             }
         }
@@ -139,6 +142,7 @@ impl Process {
         let (me, mut held, mut may_stay) = (core.index as u16, BTreeSet::new(), false);
         for step in transaction.iter().chain([&Suspend]) {
             match step {
+                Brief(_) => {}
                 Gather(cores) => {
                     assert!(self.lock.widen(me, &cores.iter().copied().collect()));
                     // SAFETY: the lock is on all cores.
@@ -157,7 +161,9 @@ impl Process {
                 }
             }
         }
-        self.commits.increment();
+        if !matches!(transaction[0], Brief(_)) {
+            self.commits.increment();
+        }
         self.lock.unlock(me);
     }
 
@@ -165,7 +171,12 @@ impl Process {
     fn run_core(&self, me: u16, transactions: &[Transaction], gives_up: fn(&Core) -> bool) {
         let mut core = Core { index: me.into(), jobs: 0 };
         for transaction in transactions {
-            if self.lock.lock(me, &mut core, &CoreSet::ALL, gives_up) {
+            let claim = if let Brief(other) = transaction[0] {
+                CoreSet::from_iter([me, other])
+            } else {
+                CoreSet::ALL
+            };
+            if self.lock.lock(me, &mut core, &claim, gives_up) {
                 self.coordinate(&mut core, transaction);
             }
         }
@@ -241,4 +252,9 @@ fn a_spare_core_becomes_the_coordinator() {
 #[test]
 fn a_late_core_is_not_held_and_can_be_asked_again() {
     check(&[&[&[Gather(&[1])], &[Job(&[1])]], &[]], |_| false);
+}
+
+#[test]
+fn a_coordinator_waits_at_a_core_for_the_one_that_has_passed_it() {
+    check(&[&[&[Visit(&[2])]], &[&[Brief(2), Job(&[2])]], &[]], |_| false);
 }

@@ -87,6 +87,10 @@ marks! {
     RequestAwaitsLogs,
     /// A coordinator gives up waiting for a busy core.
     CoreIsTooLateToBeHeld,
+    /// A brief transaction gets its cores beside one that has the lock on all.
+    TransactionPassesScript,
+    /// The latter then needs one of these cores, and waits.
+    ScriptAwaitsTransaction,
     /// A function was confined on the core of its client, and is not on that of its keys.
     FunctionIsReplacedOnItsWay,
     /// A script that began without the lock needs a key outside its slot.

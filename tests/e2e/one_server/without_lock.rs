@@ -263,3 +263,22 @@ fn a_core_serves_its_other_clients_while_one_waits_for_the_lock() {
     send(&mut second, "EVAL \"return 1\" 0");
     (1..100).for_each(|count| expect(&mut other, "INCR a", &format!(":{count}")));
 }
+
+#[test]
+fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
+    const SWAP: &str = "return redis.call('RPOPLPUSH', KEYS[1], KEYS[2])";
+    let server = Server::start(4, &["--busy-reply-threshold", "0", "--appendonly", "yes"]);
+    let [mut slow, mut next_script, mut client, mut late] = [0, 3, 2, 3].map(|core| server.client_on(core));
+    send(
+        &mut slow,
+        "EVAL \"redis.call('SET', 'c', 1) redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 0",
+    );
+    wait_until("the script has the lock", || server.process.log().contains("it has begun"));
+    send(&mut next_script, "EVAL \"return redis.call('GET', 'a')\" 0");
+    send(&mut late, "LMOVE a c LEFT LEFT");
+    for _ in 0..20 {
+        expect(&mut client, "RPUSH d job;LMOVE d a LEFT LEFT", "job");
+        expect(&mut client, &format!("EVAL \"{SWAP}\" 2 a d"), "job");
+        expect(&mut client, "WATCH a d;MULTI;DEL d;EXISTS a;EXEC", "*[:1, :0]");
+    }
+}

@@ -2,38 +2,60 @@
 //!
 //! A core has at most one *claim*, which names all cores that it needs and is granted as a whole. Claims without a common
 //! core do not wait for each other. The others are granted in the order in which they were made.
+//!
+//! A claim on [all cores](CoreSet::ALL) may never come to most of them. So while one is granted, a *brief* claim passes it if
+//! it needs no core that the other has *reached*. In return, the first has to wait when it reaches a core of the second. That
+//! is no deadlock, because a brief claim waits for no other once it is granted.
+
+use base::probe::{self, Mark};
 
 /// The most cores of a process, in words of a [`CoreSet`].
 const WORDS: usize = 16;
 
-/// A set of cores.
+/// A set of cores, as a transaction claims it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CoreSet([u64; WORDS]);
+pub struct CoreSet {
+    words: [u64; WORDS],
+    /// The transaction may be suspended, and keep them for any time.
+    may_last: bool,
+}
 
 impl CoreSet {
     /// For a transaction that may come to any core. It differs from a set that happens to name every core of a process.
-    pub const ALL: CoreSet = CoreSet([u64::MAX; WORDS]);
+    pub const ALL: CoreSet = CoreSet { words: [u64::MAX; WORDS], may_last: true };
 
     /// Whether `core` is in it.
     #[inline]
     pub fn contains(&self, core: u16) -> bool {
-        self.0[usize::from(core / 64)] >> (core % 64) & 1 != 0
+        self.words[usize::from(core / 64)] >> (core % 64) & 1 != 0
     }
 
-    /// Adds the cores of `other`.
+    /// Adds the cores of `other`. It stays brief only if that is.
     pub fn add(&mut self, other: &CoreSet) {
-        self.0.iter_mut().zip(other.0).for_each(|(own, other)| *own |= other);
+        self.words.iter_mut().zip(other.words).for_each(|(own, other)| *own |= other);
+        self.may_last |= other.may_last;
+    }
+
+    /// The same cores, for a transaction that may be suspended.
+    pub fn lasting(self) -> CoreSet {
+        CoreSet { may_last: true, ..self }
+    }
+
+    /// Whether its transaction is never suspended.
+    #[inline]
+    pub fn is_brief(&self) -> bool {
+        !self.may_last
     }
 
     fn overlaps(&self, other: &CoreSet) -> bool {
-        self.0.iter().zip(other.0).any(|(own, other)| own & other != 0)
+        self.words.iter().zip(other.words).any(|(own, other)| own & other != 0)
     }
 }
 
 impl Extend<u16> for CoreSet {
     #[inline]
     fn extend<I: IntoIterator<Item = u16>>(&mut self, cores: I) {
-        cores.into_iter().for_each(|core| self.0[usize::from(core / 64)] |= 1 << (core % 64));
+        cores.into_iter().for_each(|core| self.words[usize::from(core / 64)] |= 1 << (core % 64));
     }
 }
 
@@ -48,7 +70,17 @@ impl FromIterator<u16> for CoreSet {
 struct Claim {
     owner: u16,
     cores: CoreSet,
+    /// If these are all: those to which it has come.
+    reached: CoreSet,
     is_granted: bool,
+}
+
+impl Claim {
+    /// Whether it keeps a claim away from `cores`, once it is granted.
+    fn excludes(&self, cores: &CoreSet) -> bool {
+        if self.cores == CoreSet::ALL && cores.is_brief() { &self.reached } else { &self.cores }
+            .overlaps(cores)
+    }
 }
 
 /// The claims of all cores, oldest first.
@@ -69,15 +101,13 @@ impl Claims {
             return false;
         }
         let is_granted = !self.0.iter().any(|claim| claim.cores.overlaps(cores));
-        self.0.push(Claim { owner, cores: *cores, is_granted });
+        self.0.push(Claim { owner, cores: *cores, reached: CoreSet::from_iter([owner]), is_granted });
         is_granted
     }
 
     /// Adds to the granted claim of `owner`, unless another has one of these cores. To wait for that could be a deadlock.
     pub fn widen(&mut self, owner: u16, cores: &CoreSet) -> bool {
-        let is_in_the_way =
-            |claim: &Claim| claim.is_granted && claim.owner != owner && claim.cores.overlaps(cores);
-        let is_free = !self.0.iter().any(is_in_the_way);
+        let is_free = self.is_free_for(owner, cores);
         self.0
             .iter_mut()
             .filter(|claim| is_free && claim.owner == owner)
@@ -85,17 +115,63 @@ impl Claims {
         is_free
     }
 
+    fn is_free_for(&self, owner: u16, cores: &CoreSet) -> bool {
+        !self.0.iter().any(|claim| claim.is_granted && claim.owner != owner && claim.excludes(cores))
+    }
+
+    /// Notes that the claim of `owner` has come to `cores`. Returns whether those that have passed it have left them.
+    pub fn reach(&mut self, owner: u16, cores: &CoreSet) -> bool {
+        self.0.iter_mut().filter(|claim| claim.owner == owner).for_each(|claim| claim.reached.add(cores));
+        self.is_free_for(owner, cores)
+    }
+
+    fn on_all_cores(&self) -> Option<&Claim> {
+        self.0.iter().find(|claim| claim.is_granted && claim.cores == CoreSet::ALL)
+    }
+
+    /// The owner of the granted claim on all cores.
+    pub fn owner_of_all(&self) -> Option<u16> {
+        self.on_all_cores().map(|claim| claim.owner)
+    }
+
+    /// Whether there is such a claim, and one on `cores` could pass it.
+    pub fn can_pass(&self, cores: &CoreSet) -> bool {
+        self.on_all_cores().is_some_and(|claim| !claim.excludes(cores))
+    }
+
+    /// Grants the claims that pass it, in their order, and calls `grant` with their owners.
+    pub fn let_pass(&mut self, mut grant: impl FnMut(u16)) {
+        let Some(reached) = self.on_all_cores().map(|claim| claim.reached) else { return };
+        let can_pass = |claim: &Claim| claim.cores.is_brief() && !claim.cores.overlaps(&reached);
+        let mut taken = CoreSet::default();
+        let passing = self.0.iter().filter(|claim| claim.is_granted && claim.cores.is_brief());
+        passing.for_each(|claim| taken.add(&claim.cores));
+        grant_in_order(self.0.iter_mut().filter(|claim| can_pass(claim)), taken, |owner| {
+            probe::mark(Mark::TransactionPassesScript);
+            grant(owner);
+        });
+    }
+
     /// Ends the claim of `owner`, granted or not. Calls `grant` with the owner of each claim that is granted now.
-    pub fn end(&mut self, owner: u16, mut grant: impl FnMut(u16)) {
+    pub fn end(&mut self, owner: u16, grant: impl FnMut(u16)) {
         self.0.retain(|claim| claim.owner != owner);
         let mut taken = CoreSet::default();
         self.0.iter().filter(|claim| claim.is_granted).for_each(|claim| taken.add(&claim.cores));
-        for claim in self.0.iter_mut().filter(|claim| !claim.is_granted) {
-            claim.is_granted = !taken.overlaps(&claim.cores);
-            taken.add(&claim.cores);
-            if claim.is_granted {
-                grant(claim.owner);
-            }
+        grant_in_order(self.0.iter_mut(), taken, grant);
+    }
+}
+
+/// Grants those of the waiting `claims` that need no core which is `taken`, or which an earlier one needs.
+fn grant_in_order<'a>(
+    claims: impl Iterator<Item = &'a mut Claim>,
+    mut taken: CoreSet,
+    mut grant: impl FnMut(u16),
+) {
+    for claim in claims.filter(|claim| !claim.is_granted) {
+        claim.is_granted = !taken.overlaps(&claim.cores);
+        taken.add(&claim.cores);
+        if claim.is_granted {
+            grant(claim.owner);
         }
     }
 }
@@ -126,5 +202,33 @@ mod tests {
         assert!(claims.ask(3, &CoreSet::from_iter([3])));
         assert!(!claims.widen(3, &CoreSet::from_iter([1])) && claims.widen(3, &CoreSet::from_iter([2])));
         assert_eq!([0, 3].map(|owner| end(claims, owner)), [vec![], vec![2]]);
+    }
+
+    fn passing(claims: &mut Claims) -> Vec<u16> {
+        let mut granted = Vec::new();
+        claims.let_pass(|core| granted.push(core));
+        granted
+    }
+
+    #[test]
+    fn brief_claims_pass_one_on_all_cores_where_that_has_not_been() {
+        let (claims, set) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>);
+        assert!(claims.ask(0, &CoreSet::ALL) && claims.reach(0, &set([0, 1])));
+        let waiting =
+            [CoreSet::ALL, set([3, 1]), set([4, 5]).lasting(), set([5, 3]), set([6, 5]), set([7, 2])];
+        (2..).zip(waiting).for_each(|(owner, cores)| assert!(!claims.ask(owner, &cores)));
+        assert_eq!(passing(claims), [5, 7]);
+        assert!(claims.widen(7, &set([7, 4])) && !claims.widen(7, &set([7, 1])));
+        assert!(!claims.reach(0, &set([0, 3])));
+        assert_eq!([end(claims, 5), passing(claims)], [vec![], vec![6]]);
+        assert!(claims.reach(0, &set([0, 3])));
+        assert_eq!([0, 6, 7].map(|owner| end(claims, owner)), [vec![], vec![], vec![2]]);
+    }
+
+    #[test]
+    fn a_claim_on_all_cores_is_not_passed_while_it_waits() {
+        let (claims, set) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>);
+        assert!(claims.ask(2, &set([2, 3])) && !claims.ask(0, &CoreSet::ALL) && !claims.ask(4, &set([4, 5])));
+        assert_eq!([passing(claims), end(claims, 2), passing(claims)], [vec![], vec![0], vec![4]]);
     }
 }

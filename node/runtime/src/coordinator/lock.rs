@@ -205,9 +205,17 @@ impl<T: Threads> CoordinatorLock<T> {
     /// Asks for the lock on `cores`, and returns whether it has it. [`CoordinatorLock::unlock`] must follow in any case.
     pub fn ask(&self, me: u16, cores: &CoreSet) -> bool {
         let mut claims = self.claims();
-        let has_lock = claims.ask(me, cores);
-        self.seat(me).has_lock.store(has_lock, SeqCst);
-        has_lock
+        self.seat(me).has_lock.store(claims.ask(me, cores), SeqCst);
+        self.grant(me, claims, Vec::new());
+        self.seat(me).has_lock.load(SeqCst)
+    }
+
+    /// Tells the owners of the claims that are `granted` now, and of those that can pass.
+    fn grant(&self, me: u16, mut claims: MutexGuard<'_, Claims>, mut granted: Vec<u16>) {
+        claims.let_pass(|next| granted.push(next));
+        granted.iter().for_each(|next| self.seat(*next).has_lock.store(true, SeqCst));
+        drop(claims);
+        granted.into_iter().filter(|next| *next != me).for_each(|next| self.threads.unpark(next));
     }
 
     /// Waits for the lock on `cores`, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock
@@ -237,6 +245,16 @@ impl<T: Threads> CoordinatorLock<T> {
     /// See [`Claims::widen`].
     pub fn widen(&self, me: u16, cores: &CoreSet) -> bool {
         self.claims().widen(me, cores)
+    }
+
+    /// With the lock on all cores: waits until no transaction that has passed this one uses `cores`. Only then does `me` have
+    /// the lock on them. Returns whether it has waited.
+    pub fn reach(&self, me: u16, cores: &CoreSet) -> bool {
+        let must_wait = !self.claims().reach(me, cores);
+        if must_wait {
+            self.threads.wait(me, || self.claims().reach(me, cores));
+        }
+        must_wait
     }
 
     /// Holds the siblings `cores` if all of them answer within `patience` times [`Threads::stay`]. Otherwise it holds none
@@ -360,11 +378,10 @@ impl<T: Threads> CoordinatorLock<T> {
     pub fn unlock(&self, me: u16) {
         let (mut claims, mut granted) = (self.claims(), Vec::new());
         self.seat(me).has_lock.store(false, SeqCst);
-        claims.end(me, |next| {
-            self.seat(next).has_lock.store(true, SeqCst);
-            granted.push(next);
-        });
-        drop(claims);
-        granted.into_iter().for_each(|next| self.threads.unpark(next));
+        // It may be waiting in `reach`.
+        let passed = claims.owner_of_all().filter(|owner| *owner != me);
+        claims.end(me, |next| granted.push(next));
+        self.grant(me, claims, granted);
+        passed.into_iter().for_each(|owner| self.threads.unpark(owner));
     }
 }

@@ -8,8 +8,8 @@
 //!
 //! - **Serializable**: the coordinator releases no core before its last job. That is two-phase locking.
 //! - **No deadlock**: a coordinator holds only cores of its set, and a core that waits for the lock runs jobs meanwhile.
-//! - **No starvation**: cores get the lock in the order in which they asked, and a released core goes back to its
-//!   own work within a millisecond, however often it is held.
+//! - **No starvation**: cores get the lock in the order in which they asked, unless one passes a transaction that is already
+//!   running. A released core goes back to its own work within a millisecond, however often it is held.
 //!
 //! A core that nobody asks uses only a cache line that no other core writes ([`CoordinatorLock::is_wanted`]).
 

@@ -118,6 +118,11 @@ fn coordinate(
     if lock.widen(me, &further) {
         claim.add(&further);
     }
+    let reach = |cores: &[u16]| {
+        if claim == CoreSet::ALL {
+            lock.reach(me, &cores.iter().copied().collect());
+        }
+    };
     let all: Vec<u16> = (0..world.threads.len() as u16).filter(|core| claim.contains(*core)).collect();
     // SAFETY: the claim has all these cores.
     let run = |state: &mut State, cores: &[u16], job: &(dyn Fn(&mut dyn Any) + Sync)| unsafe {
@@ -129,12 +134,14 @@ fn coordinate(
             .for_each(|c| lock.release(*c, world.below(2) == 0))
     };
     let mut held = Vec::from_iter(all.iter().copied().filter(|core| *core != me && world.below(2) == 0));
+    reach(&held);
     // SAFETY: the claim has all these cores.
     if unsafe { lock.gather(me, &held, 1) }.is_some() {
         held.clear();
     }
     for _ in 0..=world.below(3) {
         let cores: Vec<u16> = all.iter().copied().filter(|_| world.below(2) == 0).collect();
+        reach(&cores);
         cores
             .iter()
             .filter(|core| !held.contains(*core) && world.below(4) == 0)
@@ -146,7 +153,8 @@ fn coordinate(
             _ => unsafe { lock.visit(me, state, &cores, write) },
         }
         held.extend(cores);
-        if world.below(10) == 0 {
+        if !claim.is_brief() && world.below(10) == 0 {
+            reach(&all);
             run(state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = true);
             release(&all);
             run(state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
@@ -167,8 +175,9 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
             lock.attend(me, &mut state, |_| true);
         }
         if left > 0 && !state.is_busy {
-            let claim =
+            let some: CoreSet =
                 (0..world.threads.len() as u16).filter(|core| *core == me || world.below(2) == 0).collect();
+            let claim = [some, some.lasting(), CoreSet::ALL][world.below(3)];
             if world.below(2) == 0 {
                 state.writes.push((me, left));
                 world.commits.borrow_mut().push((me, left));
@@ -191,7 +200,7 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
 }
 
 fn simulate(seed: u64) {
-    let count = 2 + seed as usize % 4;
+    let count = 2 + seed as usize % 5;
     let world = World {
         threads: (0..count).map(|_| Thread::default()).collect(),
         running: Cell::new(0),

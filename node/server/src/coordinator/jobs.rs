@@ -102,6 +102,13 @@ fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&m
     let new =
         Cores::from_iter(cores.iter().copied().filter(|core| *core != sender && !state.held.contains(core)));
     state.held.extend_from_slice(&new);
+    if state.has_all() && !new.is_empty() {
+        let further = new.iter().copied().collect();
+        state.widen_turn(&core.shared.turns, sender, &further);
+        if process.coordinator_lock().reach(sender, &further) {
+            probe::mark(Mark::ScriptAwaitsTransaction);
+        }
+    }
     // A few jobs are cheap as messages, unless each has to wait for a CPU.
     if !state.has_all() && process.coordinator_lock().threads.are_pinned() {
         runner = Runner::OwnThreads;

@@ -139,6 +139,12 @@ impl Coordinator {
         self.has_all()
     }
 
+    /// Whether it has the lock for a transaction that must not be suspended, because a sibling may be waiting in mid-script.
+    #[inline]
+    pub fn is_brief(&self) -> bool {
+        self.has_lock() && self.claim.is_brief()
+    }
+
     /// Whether it has the lock on `core`.
     pub fn has_claimed(&self, core: u16) -> bool {
         self.claim.contains(core)

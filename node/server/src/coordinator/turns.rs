@@ -32,10 +32,14 @@ impl Turns {
 impl Coordinator {
     /// See [`Core::take_turn`].
     pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId, cores: &CoreSet) -> bool {
+        let mut claims = turns.claims();
         let is_granted = match self.has_turn {
-            true => turns.claims().widen(session.core, cores),
-            false => turns.claims().ask(session.core, cores),
+            true => claims.widen(session.core, cores),
+            // It needs no turn, and so does not wait with other clients of this core.
+            false if claims.can_pass(cores) => return true,
+            false => claims.ask(session.core, cores),
         };
+        drop(claims);
         self.has_turn |= is_granted;
         if !is_granted {
             probe::mark(Mark::RequestWaitsForTurn);
@@ -43,6 +47,13 @@ impl Coordinator {
             self.wanted.add(cores);
         }
         is_granted
+    }
+
+    /// Has the clients of siblings wait for the turn if they need `cores`, to which a transaction of `own` has come.
+    pub(super) fn widen_turn(&self, turns: &Turns, own: u16, cores: &CoreSet) {
+        if self.has_turn {
+            turns.claims().reach(own, cores);
+        }
     }
 
     /// Whether it has the turn, so that it must not sleep.

@@ -199,10 +199,9 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
         let owner = owner_of(args[1]).filter(|_| !command.keys.is_empty());
         return core.shared.subscribers(args[1]).chain(owner).chain([env.index()]).collect();
     }
+    let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
     let names_its_keys = match command.run {
-        _ if command.is_script() => {
-            core.scripting.keys_of(env.config(), command, args) <= ScriptKeys::Declared
-        }
+        _ if script.is_some() => script <= Some(ScriptKeys::Declared),
         Run::Data(_) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {
             command.flags & (ADMIN | WRITE) == 0
@@ -210,10 +209,12 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
                 && plan_of(env, command, args).is_none()
         }
     };
-    match names_its_keys {
-        true => keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]).collect(),
-        false => CoreSet::ALL,
+    if !names_its_keys {
+        return CoreSet::ALL;
     }
+    let cores =
+        CoreSet::from_iter(keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]));
+    if script == Some(ScriptKeys::Declared) { cores.lasting() } else { cores }
 }
 
 /// Asks the owners of its keys whether a request of one command or script may run.
@@ -236,7 +237,7 @@ fn hold_cores(core: &mut Core, client: &Client, command: CommandRef, args: &Args
     each_command(client, command, args, |command, args| {
         if has_all && (is_message(command) || command.is_script()) {
             let cores = cores_of_command(core, command, args);
-            has_all = match cores == CoreSet::ALL {
+            has_all = match cores == CoreSet::ALL || core.coordinator.is_brief() && !cores.is_brief() {
                 true => core.coordinator.require_all(),
                 false => {
                     core.reach(&distinct(core.all_cores().into_iter().filter(|core| cores.contains(*core))))
