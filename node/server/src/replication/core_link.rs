@@ -116,6 +116,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();
+    core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
     core.replication.drop_replicas(&mut core.clients);
