@@ -141,7 +141,9 @@ impl Claims {
 
     /// Grants the claims that pass it, in their order, and calls `grant` with their owners.
     pub fn let_pass(&mut self, mut grant: impl FnMut(u16)) {
-        let Some(reached) = self.on_all_cores().map(|claim| claim.reached) else { return };
+        let Some(mut reached) = self.on_all_cores().map(|claim| claim.reached) else { return };
+        // A core that waits for all may be in the middle of a script, which later requests must not see.
+        reached.extend(self.0.iter().filter(|claim| claim.cores == CoreSet::ALL).map(|claim| claim.owner));
         let can_pass = |claim: &Claim| claim.cores.is_brief() && !claim.cores.overlaps(&reached);
         let mut taken = CoreSet::default();
         let passing = self.0.iter().filter(|claim| claim.is_granted && claim.cores.is_brief());
@@ -212,11 +214,21 @@ mod tests {
 
     #[test]
     fn brief_claims_pass_one_on_all_cores_where_that_has_not_been() {
-        let (claims, set) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>);
+        let (claims, set) = (&mut Claims::new(10), CoreSet::from_iter::<[u16; 2]>);
         assert!(claims.ask(0, &CoreSet::ALL) && claims.reach(0, &set([0, 1])));
-        let waiting =
-            [CoreSet::ALL, set([3, 1]), set([4, 5]).lasting(), set([5, 3]), set([6, 5]), set([7, 2])];
-        (2..).zip(waiting).for_each(|(owner, cores)| assert!(!claims.ask(owner, &cores)));
+        let waiting = [
+            CoreSet::ALL,
+            set([3, 1]),
+            set([4, 5]).lasting(),
+            set([5, 3]),
+            set([6, 5]),
+            set([7, 8]),
+            set([9, 2]),
+        ];
+        [2, 3, 4, 5, 6, 7, 9]
+            .into_iter()
+            .zip(waiting)
+            .for_each(|(owner, cores)| assert!(!claims.ask(owner, &cores)));
         assert_eq!(passing(claims), [5, 7]);
         assert!(claims.widen(7, &set([7, 4])) && !claims.widen(7, &set([7, 1])));
         assert!(!claims.reach(0, &set([0, 3])));
