@@ -176,7 +176,7 @@ impl Process {
             } else {
                 CoreSet::ALL
             };
-            if self.lock.lock(me, &mut core, &claim, gives_up) {
+            if self.lock.lock(me, &mut core, &claim, true, gives_up) {
                 self.coordinate(&mut core, transaction);
             }
         }

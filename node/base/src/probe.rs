@@ -91,6 +91,8 @@ marks! {
     TransactionPassesScript,
     /// The latter then needs one of these cores, and waits.
     ScriptAwaitsTransaction,
+    /// A transaction that had expected to pass waits for its turn instead.
+    TransactionCannotPass,
     /// A function was confined on the core of its client, and is not on that of its keys.
     FunctionIsReplacedOnItsWay,
     /// A script that began without the lock needs a key outside its slot.

@@ -219,19 +219,26 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Waits for the lock on `cores`, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock
-    /// if the core `gives_up`, which it considers after each job and whenever it is unparked.
+    /// if the core `gives_up`, which it considers after each job and whenever it is unparked. Unless it `is_patient`, it also does
+    /// after a [`Threads::stay`] without a job.
     pub fn lock<S: Any>(
         &self,
         me: u16,
         state: &mut S,
         cores: &CoreSet,
+        is_patient: bool,
         gives_up: impl Fn(&S) -> bool,
     ) -> bool {
-        let seat = self.seat(me);
+        let (seat, mut waits) = (self.seat(me), true);
         self.ask(me, cores);
-        while !seat.has_lock.load(SeqCst) && !gives_up(state) {
+        while waits && !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
-            self.threads.wait(me, || seat.has_lock.load(SeqCst) || self.is_wanted(me) || gives_up(state));
+            let is_over = || seat.has_lock.load(SeqCst) || self.is_wanted(me) || gives_up(state);
+            match is_patient {
+                true => self.threads.wait(me, is_over),
+                false => self.threads.stay(me, Instant::now(), is_over),
+            }
+            waits = is_patient || self.is_wanted(me);
             self.run_jobs(me, state, WANTED);
             seat.attends.store(false, SeqCst);
         }

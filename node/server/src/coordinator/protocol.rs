@@ -47,11 +47,14 @@ impl Core {
         distinct(self.coordinator.held.iter().copied().chain([self.env.index()]))
     }
 
-    /// Whether a request of this client may take the lock on `cores` now. If not, it must be postponed until the turn comes.
-    pub fn take_turn(&mut self, session: SessionId, cores: &CoreSet) -> bool {
-        !has_siblings(self)
-            || self.busy_script_error().is_some()
-            || self.coordinator.take_turn(&self.shared.turns, session, cores)
+    /// Like [`Core::begin_on`], for a request of this client. Returns false if that must be postponed until the turn comes.
+    pub fn begin_in_turn(&mut self, session: SessionId, cores: &CoreSet) -> Result<bool, Error> {
+        self.busy_script_error().map_or(Ok(()), Err)?;
+        let may_begin = !has_siblings(self) || lock_in_turn(self, session, cores)?;
+        if may_begin {
+            self.resume_cross_core();
+        }
+        Ok(may_begin)
     }
 
     /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
@@ -66,9 +69,7 @@ impl Core {
     pub fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if let Some(cores) = cores.filter(|_| has_siblings(self)) {
-            self.publish_journal();
-            self.mesh.send_early();
-            wait_for_lock(self, cores)?;
+            wait_for_lock(self, cores, true)?;
         }
         self.resume_cross_core();
         Ok(())
@@ -100,16 +101,20 @@ impl Core {
         waits || gather(self, cores).map_err(|miss| self.coordinator.miss = Some(miss)).is_ok()
     }
 
-    /// Runs `work` at a moment at which no transaction holds one of `cores`.
+    /// Runs `work` for a request of this client at a moment at which no transaction holds one of `cores`. Returns `None` if the
+    /// request must be postponed until the turn comes.
     pub fn between_transactions<R>(
         &mut self,
+        session: SessionId,
         cores: &CoreSet,
         work: impl FnOnce(&mut Core) -> R,
-    ) -> Result<R, Error> {
-        wait_for_lock(self, cores)?;
-        let result = work(self);
-        close(self);
-        Ok(result)
+    ) -> Result<Option<R>, Error> {
+        self.busy_script_error().map_or(Ok(()), Err)?;
+        Ok(lock_in_turn(self, session, cores)?.then(|| {
+            let result = work(self);
+            close(self);
+            result
+        }))
     }
 
     /// Must precede whatever could refuse a later command of a script: a migration, a pause, giving up slots. A script that
@@ -138,7 +143,7 @@ impl Core {
             }
         }
         // Last, because such a script exchanges its reservation for the lock.
-        self.between_transactions(&CoreSet::ALL, |_| ())
+        wait_for_lock(self, &CoreSet::ALL, true).map(|_| close(self))
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.
@@ -295,7 +300,7 @@ impl Core {
     /// Waits, when the process stops, until no transaction can need this core any more.
     pub fn leave_transactions(&mut self) {
         close(self);
-        lock(self, &CoreSet::ALL, |_| false);
+        lock(self, &CoreSet::ALL, true, |_| false);
         close(self);
     }
 
@@ -311,10 +316,15 @@ fn has_siblings(core: &Core) -> bool {
 }
 
 /// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
-fn lock(core: &mut Core, cores: &CoreSet, gives_up: fn(&Core) -> bool) -> bool {
+fn lock(core: &mut Core, cores: &CoreSet, is_patient: bool, gives_up: fn(&Core) -> bool) -> bool {
     core.coordinator.is_held = true;
-    let has_lock =
-        core.env.process().clone().coordinator_lock().lock(core.env.index(), core, cores, gives_up);
+    let has_lock = core.env.process().clone().coordinator_lock().lock(
+        core.env.index(),
+        core,
+        cores,
+        is_patient,
+        gives_up,
+    );
     core.coordinator.is_held = false;
     if has_lock {
         note_lock(core, cores);
@@ -327,12 +337,27 @@ fn note_lock(core: &mut Core, cores: &CoreSet) {
     (state.locked_at, state.claim) = (Some(TscInstant::now()), *cores);
 }
 
-/// Takes the lock, unless a script is suspended or the process is stopping.
-fn wait_for_lock(core: &mut Core, cores: &CoreSet) -> Result<(), Error> {
-    loop {
+/// Takes the lock for a request of a client, unless that must wait for the turn.
+fn lock_in_turn(core: &mut Core, session: SessionId, cores: &CoreSet) -> Result<bool, Error> {
+    // The script that it passes may come to its cores first. This core must not stand still until that has ended.
+    if core.coordinator.can_pass(&core.shared.turns, cores) && wait_for_lock(core, cores, false)? {
+        return Ok(true);
+    }
+    Ok(core.coordinator.take_turn(&core.shared.turns, session, cores) && wait_for_lock(core, cores, true)?)
+}
+
+/// Takes the lock, unless a script is suspended or the process is stopping. Unless it `is_patient`, it returns false after
+/// about a millisecond.
+fn wait_for_lock(core: &mut Core, cores: &CoreSet, is_patient: bool) -> Result<bool, Error> {
+    core.busy_script_error().map_or(Ok(()), Err)?;
+    core.publish_journal();
+    core.mesh.send_early();
+    while !lock(core, cores, is_patient, |core| core.busy_script_error().is_some()) {
         core.busy_script_error().map_or(Ok(()), Err)?;
-        if lock(core, cores, |core| core.busy_script_error().is_some()) {
-            break;
+        if !is_patient {
+            probe::mark(Mark::TransactionCannotPass);
+            core.env.update_clock();
+            return Ok(false);
         }
     }
     if core.env.process().is_stopping() {
@@ -340,7 +365,7 @@ fn wait_for_lock(core: &mut Core, cores: &CoreSet) -> Result<(), Error> {
         return Err(STOPPING);
     }
     core.env.update_clock();
-    Ok(())
+    Ok(true)
 }
 
 /// Ends a transaction, after the blocked clients that it can serve. Returns false if it has missed a core for the first.

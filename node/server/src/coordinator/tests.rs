@@ -2,9 +2,10 @@
 
 use base::Slot;
 
-use crate::coordinator::distinct;
+use crate::coordinator::{CoreSet, distinct};
 use crate::core::Core;
 use crate::core::message::Message;
+use crate::process::session::SessionId;
 
 #[test]
 fn cores_are_listed_once_and_in_order() {
@@ -22,6 +23,19 @@ fn the_lock_is_taken_only_for_siblings_and_given_up_at_the_end() {
         core.end_cross_core(true);
         assert!(!core.coordinator.in_transaction() && !core.coordinator.has_lock());
     }
+}
+
+#[test]
+fn a_request_that_cannot_pass_after_all_waits_for_its_turn_and_its_core_goes_on() {
+    let mut cores = Core::siblings_for_test(4, |_| ());
+    let mut begin = |core: u16, claim: CoreSet| {
+        let has_begun =
+            cores[usize::from(core)].begin_in_turn(SessionId { core, index: 0, generation: 0 }, &claim);
+        has_begun.unwrap()
+    };
+    assert!(begin(0, CoreSet::ALL) && begin(1, CoreSet::from_iter([1, 3])));
+    assert!(!begin(2, CoreSet::from_iter([2, 3])));
+    assert!(!cores[2].coordinator.has_lock() && !cores[2].coordinator.awaiting_turn.is_empty());
 }
 
 #[test]

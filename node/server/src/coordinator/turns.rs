@@ -30,16 +30,17 @@ impl Turns {
 }
 
 impl Coordinator {
-    /// See [`Core::take_turn`].
+    /// Whether a sibling has the turn on all cores, and a request on `cores` can expect to pass it without one.
+    pub(super) fn can_pass(&self, turns: &Turns, cores: &CoreSet) -> bool {
+        !self.has_turn && cores.is_brief() && turns.claims().can_pass(cores)
+    }
+
+    /// Whether a request of this client may take the lock on `cores` now. If not, it is resumed when the turn comes.
     pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId, cores: &CoreSet) -> bool {
-        let mut claims = turns.claims();
         let is_granted = match self.has_turn {
-            true => claims.widen(session.core, cores),
-            // It needs no turn, and so does not wait with other clients of this core.
-            false if claims.can_pass(cores) => return true,
-            false => claims.ask(session.core, cores),
+            true => turns.claims().widen(session.core, cores),
+            false => turns.claims().ask(session.core, cores),
         };
-        drop(claims);
         self.has_turn |= is_granted;
         if !is_granted {
             probe::mark(Mark::RequestWaitsForTurn);

@@ -88,12 +88,14 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
         || is_message(command)
         || command.cross_core == CrossCore::Exec;
     loop {
-        let claim = (needs_lock || cores != own).then_some(&cores);
-        if claim.is_some() && is_on_keys && !core.take_turn(client.session(), &cores) {
-            break;
-        }
-        if let Err(error) = core.begin_on(claim) {
-            return Next::TurnAway(Obstacle::State(error));
+        let has_begun = match (needs_lock || cores != own).then_some(&cores) {
+            Some(cores) if is_on_keys => core.begin_in_turn(client.session(), cores),
+            claim => core.begin_on(claim).map(|()| true),
+        };
+        match has_begun {
+            Ok(true) => {}
+            Ok(false) => break,
+            Err(error) => return Next::TurnAway(Obstacle::State(error)),
         }
         let Err(obstacle) = admit_request(core, client, command, args) else {
             let is_untied = writes && is_logged(core) && !tie_for_pipeline(core, client);

@@ -104,11 +104,14 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
     // To hold the cores instead would make the next request find them held, too.
     if queued == Err(Refusal::Held) {
         let cores = plan.all.pieces.iter().map(|piece| piece.core).chain([core.env.index()]).collect();
-        if !core.take_turn(client.session(), &cores) {
-            client.await_turn();
-            return true;
+        match core.between_transactions(client.session(), &cores, |core| queue(core, client, &mut plan)) {
+            Ok(Some(outcome)) => queued = outcome,
+            Ok(None) => {
+                client.await_turn();
+                return true;
+            }
+            Err(_) => {}
         }
-        queued = core.between_transactions(&cores, |core| queue(core, client, &mut plan)).unwrap_or(queued);
     }
     if queued.is_err() {
         probe::mark(Mark::GateRefusesTransaction);
