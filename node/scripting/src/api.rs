@@ -81,6 +81,10 @@ fn run_command(stack: &mut Stack<'_>) -> Result<bool, NativeError> {
             stack.set_field(table, "ignore_error_stats_update");
             (call, false)
         }
+        Some(Answer::Kill(text)) => {
+            stack.kill(text);
+            return Err(NativeError::Table(text.to_owned()));
+        }
         _ => return Err(NativeError::Table("ERR no script is running".to_owned())),
     };
     call.shrink();

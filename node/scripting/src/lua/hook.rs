@@ -40,6 +40,14 @@ impl Stack<'_> {
             set(self.raw(), SLICE_INSTRUCTIONS);
         }
     }
+
+    /// Makes each further instruction of the running script raise this error.
+    pub fn kill(&mut self, text: &'static str) {
+        let hook = &self.host().hook;
+        hook.killed.set(Some(text));
+        set(self.raw(), 1);
+        set(hook.main.get(), 1);
+    }
 }
 
 fn set(state: *mut ffi::lua_State, instructions: c_int) {
@@ -74,11 +82,10 @@ unsafe fn check_time_slice(state: *mut ffi::lua_State) -> bool {
         }
     }
     let Some(text) = hook.killed.get() else { return false };
-    set(state, 1);
-    set(hook.main.get(), 1);
     let was_bound = host.memory.set_enforced(false);
     // SAFETY: the state is live, and its memory limit is not enforced now.
     let mut stack = unsafe { Stack::of_call(thread) };
+    stack.kill(text);
     stack.push_error_table(text.as_bytes());
     host.memory.set_enforced(was_bound);
     true

@@ -68,15 +68,16 @@ pub fn run_steps(core: &mut Core, mut step: Step, limit: TimeLimit) -> Result<Fi
     loop {
         let answer = match step {
             Step::Done(finished) => return Ok(finished),
+            // It could be killed only because it had not written, and that must stay true.
+            Step::Call(_) | Step::Slice if core.scripting.running().is_some_and(RunningScript::is_killed) => {
+                warning!("Lua script killed by user with SCRIPT KILL.");
+                Answer::Kill(KILLED)
+            }
             Step::Call(call) => answer_call(core, call)?,
             Step::Permission(call) => Answer::Permission(answer_permission(core, &call)),
             Step::Log(level, text) => {
                 log_line(level, &text);
                 Answer::Continue
-            }
-            Step::Slice if core.scripting.running().is_some_and(RunningScript::is_killed) => {
-                warning!("Lua script killed by user with SCRIPT KILL.");
-                Answer::Kill(KILLED)
             }
             Step::Slice => Answer::Continue,
         };

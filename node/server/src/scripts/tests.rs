@@ -41,6 +41,29 @@ fn others_get_busy_until_a_slow_script_is_killed() {
 }
 
 #[test]
+fn a_script_that_was_killed_runs_no_further_command() {
+    // The time stands still until the script is suspended.
+    const WAIT: &str = "local start = redis.call('time')[2] while redis.pcall('time')[2] == start do end";
+    for write in [
+        "redis.call('set', KEYS[1], 1)",
+        "redis.pcall('set', KEYS[1], 1)",
+        "pcall(redis.call, 'set', KEYS[1], 1)",
+        "coroutine.resume(coroutine.create(function() redis.call('set', KEYS[1], 1) end))",
+    ] {
+        let (mut core, [client, other]) = impatient_core();
+        assert_eq!(core.request_words(client, &["EVAL", &format!("{WAIT} {write} return 1"), "1", "a"]), "");
+        assert_eq!(core.request(other, "SCRIPT KILL"), "+OK");
+        finish_script(&mut core);
+        assert_eq!(core.request(other, "EXISTS a"), ":0", "{write}");
+        assert!(core.output(client).contains("Script killed by user"), "{write}");
+        assert_eq!(
+            core.request_words(client, &["EVAL", "return redis.call('exists', KEYS[1])", "1", "a"]),
+            ":0"
+        );
+    }
+}
+
+#[test]
 fn a_script_that_has_written_cannot_be_killed() {
     let (mut core, [client, other]) = impatient_core();
     let script = format!("redis.call('del', KEYS[1]) {ENDLESS}");
