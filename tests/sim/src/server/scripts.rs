@@ -57,9 +57,10 @@ fn function(name: &str, body: String) -> String {
 /// A library of such functions, `single_APPEND` and so on. In the version that `loops`, their texts do not show that.
 pub fn single_library(loops: bool) -> String {
     let preamble = if loops { "while false do end" } else { "" };
+    let names = COMMANDS.iter().chain(&["STRLEN"]);
     let functions =
-        COMMANDS.map(|name| function(&format!("single_{name}"), format!("{preamble} {}", single(name))));
-    format!("#!lua name=single\n{}", functions.concat())
+        names.map(|name| function(&format!("single_{name}"), format!("{preamble} {}", single(name))));
+    format!("#!lua name=single\n{}", String::from_iter(functions))
 }
 
 /// That library, one of opaque functions, `add0` to `add2`, and one of plain functions that are named after their commands.

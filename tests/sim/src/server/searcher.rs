@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::checks::{self, INDEX_IS_TRUE};
-use super::connection::{Command, Connection, Node, Value};
+use super::connection::{Connection, Node, Value};
 use super::dice::Dice;
+use super::functions;
 use super::plan::Step;
-use super::scripts;
 use super::tally::{NOT_FOLLOWED, OLD_TIME, STALE_READ};
 use super::world::World;
 
@@ -160,21 +160,8 @@ impl Searcher {
     }
 
     async fn write(&mut self, keys: &[String], round: usize, dice: &mut Dice) -> Option<()> {
-        let (world, machine) = (self.world, self.machine);
-        // Only this machine gets the library, so its replicas differ from the masters beside them.
-        let version = format!(
-            "#!lua name=version\nredis.register_function('version', function() return {machine}{round} end)"
-        );
-        let port = world.some_port(machine, dice);
-        match round % 8 {
-            _ if !world.setup.is_standalone() => {}
-            0 | 3 => _ = world.ask(port, Command::from("FUNCTION LOAD REPLACE").with(version)).await?,
-            step @ (1 | 2 | 4 | 5) => {
-                let library = scripts::single_library(matches!(step, 1 | 4));
-                world.ask(port, Command::from("FUNCTION LOAD REPLACE").with(library)).await?;
-            }
-            6 => _ = world.ask(port, "FUNCTION DELETE version").await?,
-            _ => {}
+        if self.world.setup.is_standalone() {
+            functions::change(self.world, self.machine, round, dice).await?;
         }
         if dice.chance(3) {
             self.call("FT.DROPINDEX index DD").await?;
