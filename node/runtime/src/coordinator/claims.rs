@@ -76,6 +76,11 @@ struct Claim {
 }
 
 impl Claim {
+    /// Whether its owner may be in the middle of a script, which later requests must not see. That holds even while it waits.
+    fn may_be_in_script(&self) -> bool {
+        self.cores == CoreSet::ALL
+    }
+
     /// Whether it keeps a claim away from `cores`, once it is granted.
     fn excludes(&self, cores: &CoreSet) -> bool {
         if self.cores == CoreSet::ALL && cores.is_brief() { &self.reached } else { &self.cores }
@@ -107,7 +112,9 @@ impl Claims {
 
     /// Adds to the granted claim of `owner`, unless another has one of these cores. To wait for that could be a deadlock.
     pub fn widen(&mut self, owner: u16, cores: &CoreSet) -> bool {
-        let is_free = self.is_free_for(owner, cores);
+        let mut passed = self.0.iter().take_while(|claim| claim.owner != owner);
+        let is_free = self.is_free_for(owner, cores)
+            && !passed.any(|claim| claim.may_be_in_script() && cores.contains(claim.owner));
         self.0
             .iter_mut()
             .filter(|claim| is_free && claim.owner == owner)
@@ -142,8 +149,7 @@ impl Claims {
     /// Grants the claims that pass it, in their order, and calls `grant` with their owners.
     pub fn let_pass(&mut self, mut grant: impl FnMut(u16)) {
         let Some(mut reached) = self.on_all_cores().map(|claim| claim.reached) else { return };
-        // A core that waits for all may be in the middle of a script, which later requests must not see.
-        reached.extend(self.0.iter().filter(|claim| claim.cores == CoreSet::ALL).map(|claim| claim.owner));
+        reached.extend(self.0.iter().filter(|claim| claim.may_be_in_script()).map(|claim| claim.owner));
         let can_pass = |claim: &Claim| claim.cores.is_brief() && !claim.cores.overlaps(&reached);
         let mut taken = CoreSet::default();
         let passing = self.0.iter().filter(|claim| claim.is_granted && claim.cores.is_brief());
@@ -231,6 +237,7 @@ mod tests {
             .for_each(|(owner, cores)| assert!(!claims.ask(owner, &cores)));
         assert_eq!(passing(claims), [5, 7]);
         assert!(claims.widen(7, &set([7, 4])) && !claims.widen(7, &set([7, 1])));
+        assert!(!claims.widen(7, &set([7, 2])), "it waits for all cores");
         assert!(!claims.reach(0, &set([0, 3])));
         assert_eq!([end(claims, 5), passing(claims)], [vec![], vec![6]]);
         assert!(claims.reach(0, &set([0, 3])));
