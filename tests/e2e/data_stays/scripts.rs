@@ -124,14 +124,22 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
     }
 }
 
+/// A part of a script that lasts until somebody sends a wrong password.
+const AWAIT_SIGN: &str = "repeat until redis.call('INFO', 'errorstats'):find('WRONGPASS')";
+
 #[test]
 fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
-    let waits = "redis.call('INCR', KEYS[1]) repeat until redis.call('INFO', 'errorstats'):find('WRONGPASS')";
+    let (begins, waits) =
+        ("redis.call('INCR', KEYS[1])", &format!("redis.call('INCR', KEYS[1]) {AWAIT_SIGN}"));
     let ends = "redis.call('INCR', KEYS[2]) return redis.call('INCR', KEYS[1])";
     let eval = |text: &str, second: &str| format!("EVAL \"{text}\" 2 a {second}");
     let requests = [
         (eval(&format!("{waits} {ends}"), "b"), "-UNBLOCKED"),
         (format!("MULTI;{};{};EXEC", eval(waits, "b"), eval(ends, "b")), "*[-UNBLOCKED"),
+        (
+            format!("MULTI;{};{};EXEC", eval(AWAIT_SIGN, "b"), eval(&format!("{begins} {ends}"), "b")),
+            "*[-UNBLOCKED",
+        ),
         // It never comes to the first core.
         (eval(&format!("{waits} {ends}"), "d"), ":2"),
     ];

@@ -7,6 +7,7 @@ use commands::{Args, Error};
 use resp::Reply;
 use smallvec::SmallVec;
 
+use crate::client::pause::MAY_WRITE;
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
@@ -61,7 +62,7 @@ pub fn run_slice(core: &mut Core) {
         Ok(finished) => {
             let mut reply = Reply::new(proto);
             end_script(core, finished, &mut reply);
-            let demotion = final_demotion(core, rest.as_ref().is_some_and(|rest| !rest.queue.is_empty()));
+            let demotion = final_demotion(core, rest.as_ref());
             if demotion != Demotion::None {
                 probe::mark(Mark::ScriptOutlivesMaster);
                 core.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
@@ -99,9 +100,10 @@ pub fn outlive_master(core: &mut Core) -> bool {
     core.scripting.outlives_master()
 }
 
-/// At the end of a script: the demotion that its client must hear of. If its transaction `goes_on`, that may come to any core.
-fn final_demotion(core: &mut Core, goes_on: bool) -> Demotion {
-    let needs_all = goes_on && core.scripting.must_finish();
+/// At the end of a script: the demotion that its client must hear of. The `rest` of its transaction may come to any core.
+fn final_demotion(core: &mut Core, rest: Option<&RemainingExec>) -> Demotion {
+    let mut queue = rest.into_iter().flat_map(|rest| &rest.queue);
+    let needs_all = queue.any(|queued| core.scripting.must_finish() || queued.flags & MAY_WRITE != 0);
     let demotions = core.on_cores(&core.claimed_cores(), |core| {
         if needs_all {
             outlive_master(core);
