@@ -380,9 +380,9 @@ impl Scripting {
         Ok(())
     }
 
-    /// Marks the suspended script to be killed, whatever started it. Returns false if there is none, or it has written.
+    /// Marks the suspended script to be killed, whatever started it. Returns false if there is none, or its request writes.
     pub fn abort(&mut self) -> bool {
-        self.kill(false).or_else(|_| self.kill(true)).is_ok()
+        !self.must_finish() && self.kill(false).or_else(|_| self.kill(true)).is_ok()
     }
 
     /// The arguments of the command that started the suspended script, the script's name, and its run time in ms.

@@ -20,7 +20,7 @@ use crate::pubsub::monitor;
 use crate::route;
 use crate::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::scripts::leave::follow_command;
-use crate::scripts::{count_script, with_internal_client};
+use crate::scripts::{DEMOTED, Demotion, count_script, with_internal_client};
 use crate::telemetry::Telemetry;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
@@ -104,6 +104,10 @@ fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result
     if let Some(running) = core.scripting.running().filter(|running| running.caller.context.user.is_some()) {
         let (session, user, db) = (running.caller.context.session, running.user.clone(), running.db);
         permissions::permit_in_script(core, session, user, db, command, args)?;
+    }
+    // Another core, or this one after a promotion, would take it.
+    if command.has(table::WRITE) && core.scripting.demotion == Demotion::BeforeWrites {
+        return Err(DEMOTED);
     }
     follow_command(core, command, args)?;
     let Some(running) = core.scripting.running() else { return Err(DENIED) };

@@ -5,6 +5,9 @@ use crate::core::Core;
 /// Runs until its key exists, which never happens.
 const ENDLESS: &str = "while redis.call('exists', KEYS[1]) == 0 do end";
 
+/// Runs until it has been suspended, because the time stands still before that.
+const WAIT: &str = "local start = redis.call('time')[2] while redis.pcall('time')[2] == start do end";
+
 fn impatient_core() -> (Core, [u32; 2]) {
     let mut core = Core::for_test_with(|config| config.limits.busy_reply_threshold = 1);
     let clients = [(); 2].map(|()| core.connect());
@@ -42,8 +45,6 @@ fn others_get_busy_until_a_slow_script_is_killed() {
 
 #[test]
 fn a_script_that_was_killed_runs_no_further_command() {
-    // The time stands still until the script is suspended.
-    const WAIT: &str = "local start = redis.call('time')[2] while redis.pcall('time')[2] == start do end";
     for write in [
         "redis.call('set', KEYS[1], 1)",
         "redis.pcall('set', KEYS[1], 1)",
@@ -73,6 +74,29 @@ fn a_script_that_has_written_cannot_be_killed() {
         core.resume_script();
     }
     assert!(core.request(other, "SCRIPT KILL").starts_with("-UNKILLABLE"));
+}
+
+#[test]
+fn the_server_does_not_abort_the_script_of_a_transaction_that_writes() {
+    for (first, is_aborted) in [("SET {b}1 1", false), ("GET {b}1", true)] {
+        let (mut core, [client, _]) = impatient_core();
+        core.request(client, "MULTI");
+        core.request(client, first);
+        core.request_words(client, &["EVAL", ENDLESS, "1", "b"]);
+        assert_eq!(core.request(client, "EXEC"), "");
+        assert_eq!(core.scripting.abort(), is_aborted, "{first}");
+    }
+}
+
+#[test]
+fn a_script_whose_core_was_demoted_before_its_first_write_makes_none() {
+    let (mut core, [client, other]) = impatient_core();
+    core.request_words(client, &["EVAL", &format!("{WAIT} redis.call('set', KEYS[1], 1)"), "1", "a"]);
+    // The core still takes writes, as it would if it had been promoted again.
+    core.scripting.note_demotion(false);
+    finish_script(&mut core);
+    assert!(core.output(client).starts_with("-UNBLOCKED"));
+    assert_eq!(core.request(other, "EXISTS a"), ":0");
 }
 
 #[test]
