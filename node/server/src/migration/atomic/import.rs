@@ -36,6 +36,8 @@ const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about curr
 
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
 
+const CANNOT_SAVE: Error = Error::new("ERR Target node cannot write its cluster configuration file");
+
 /// How often to check whether a claim is on disk.
 const SAVED_POLL: Duration = Duration::from_micros(500);
 
@@ -118,6 +120,10 @@ pub fn begin_import(
     slots: SlotSet,
 ) -> CommandResult {
     core.migration.check_import(&core.cluster, source, &slots)?;
+    // Its held packets may still claim these slots. The source would take one for the end of this move, and delete its keys.
+    if core.node.cannot_save() {
+        return Err(CANNOT_SAVE);
+    }
     if client.is_importing() {
         return Err(BUSY);
     }
