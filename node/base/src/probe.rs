@@ -373,6 +373,8 @@ marks! {
     OwnerCollectsKeys,
     /// A node takes a new epoch while it has granted a slot.
     EpochSparesGrantedSlot,
+    /// A claim of the target of a migration is older than its request for the slot.
+    ClaimPrecedesRequest,
     /// The sibling to which slots are granted has become a replica.
     GrantOutlivesSibling,
     /// A replica is promoted while its master has granted a slot.

@@ -88,6 +88,7 @@ impl Cluster {
                 && self.slots.not_claimed.contains(slot)
                 && (self.is_in_doubt(slot) || self.is_arriving(slot))
                 && self.slots.owner(slot) != Some(claimer)
+                || self.precedes_request(slot, claimer, epoch)
         };
         for slot in slots_of(&new).filter(|slot| !is_outdated(*slot)).collect::<Vec<_>>() {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);

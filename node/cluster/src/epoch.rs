@@ -19,9 +19,14 @@ impl Cluster {
         if mine != 0 && mine == self.max_epoch() {
             return false;
         }
+        self.take_greatest_epoch();
+        true
+    }
+
+    /// Gives this node an epoch that is greater than all it knows, including its own.
+    pub(crate) fn take_greatest_epoch(&mut self) {
         self.renew_claims(self.max_epoch() + 1);
         self.log_notice(format!("New configEpoch set to {}", self.current_epoch));
-        true
     }
 
     /// Makes `epoch` the current one and that of this master's claims.

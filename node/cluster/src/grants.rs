@@ -8,6 +8,9 @@
 //! - The target answers a newer claim of the source with a newer one of its own (`Slots::recent_imports`). The claim
 //!   may be older than the grant, or come from a Valkey node, or from a replica that has replaced the source.
 //!
+//! A node that has had the slots before may still have a claim from that time on its way. So two Ringmaster nodes tell each
+//! other their config epochs, and the target claims with a greater one than both. The source's shard ignores claims up to these.
+//!
 //! If the claim does not come, the source cannot know whether the target's shard serves the slots. It stops claiming
 //! them, which lets a successor of the target take them (see `offers`), and holds their commands until the grant lapses
 //! (see `lapse`). The server ends the grant itself only with a Valkey node, and with a sibling, which answers or hangs up
@@ -59,6 +62,24 @@ impl Cluster {
         self.save_later(must_lapse);
         self.finish(now);
         must_lapse
+    }
+
+    /// Notes that the node `by` has asked this shard for `slots`, and will claim them with an epoch above `floor`.
+    pub fn note_request(&mut self, slots: &SlotSet, by: NodeId, floor: u64) {
+        self.slots.requests.extend(slots.iter().map(|slot| (slot, (by, floor))));
+    }
+
+    /// Whether a claim with this `epoch` is older than the request for `slot`. This shard would delete keys for it that nobody
+    /// else has. The successors of both ends have not promised any epoch.
+    pub(crate) fn precedes_request(&self, slot: Slot, claimer: NodeIndex, epoch: u64) -> bool {
+        let Some((by, floor)) = self.slots.requests.get(&slot) else { return false };
+        let is_successor = self.same_shard(claimer, self.me)
+            || self.nodes.find(*by).is_some_and(|by| by != claimer && self.same_shard(by, claimer));
+        let precedes = epoch <= *floor && !is_successor && (self.is_granted(slot) || self.is_in_doubt(slot));
+        if precedes {
+            probe::mark(Mark::ClaimPrecedesRequest);
+        }
+        precedes
     }
 
     /// Notes that the replicas will be told of a grant of `slots`. That must wait until `nodes.conf` is saved.
@@ -201,8 +222,12 @@ impl Cluster {
         self.myself().is_master() && self.slots.grants.iter().any(is_to_sibling)
     }
 
-    /// Takes ownership of `slots`, which the node `from` has granted.
-    pub fn take_granted_slots(&mut self, slots: &[Slot], from: NodeId, now: u64) {
+    /// Takes ownership of `slots`, which the node `from` has granted. If that has told its `epoch`, it expects a new one.
+    pub fn take_granted_slots(&mut self, slots: &[Slot], from: NodeId, epoch: Option<u64>, now: u64) {
+        if let Some(epoch) = epoch {
+            self.raise_current_epoch(epoch);
+            self.take_greatest_epoch();
+        }
         // Also for a sibling: it deletes its copy, in its files too, as soon as it hears of the claim.
         self.save_later(true);
         self.take_slots(slots, from, now);

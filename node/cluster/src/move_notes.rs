@@ -1,7 +1,7 @@
 //! What a master tells its replicas about the last step of an atomic slot migration.
 //!
 //! A note travels in the replication stream, so it is in order with the keys, and the master knows when it has arrived.
-//! Its text is a word, a node or `-`, and the slots: `offered NODE 1-5,9-9`.
+//! Its text is a word, a node or `-`, and the slots: `offered NODE 1-5,9-9`. A request adds an epoch.
 
 use base::NodeId;
 
@@ -14,6 +14,8 @@ use crate::state::Cluster;
 pub enum MoveNote {
     /// All their keys have arrived from this node, and the master is about to ask for the slots (see `offers`).
     Offered(NodeId),
+    /// This node has asked the master for them, and its claim will exceed this epoch.
+    Requested(NodeId, u64),
     /// The master is about to grant them to this node (see `grants`).
     Granted(NodeId),
     /// The master is about to delete the keys that were offered.
@@ -30,6 +32,7 @@ impl MoveNote {
         let slots = slot_list(slots);
         match self {
             MoveNote::Offered(from) => format!("offered {from} {slots}"),
+            MoveNote::Requested(by, epoch) => format!("requested {by} {slots} {epoch}"),
             MoveNote::Granted(to) => format!("granted {to} {slots}"),
             MoveNote::Dropped => format!("dropped - {slots}"),
             MoveNote::Doubted => format!("doubted - {slots}"),
@@ -41,7 +44,7 @@ impl MoveNote {
 impl Cluster {
     /// Applies a note of this replica's master. One that it does not understand comes from a later version.
     pub fn apply_move_note(&mut self, text: &str, now: u64) {
-        let [word, node, slots] = text.split(' ').collect::<Vec<_>>()[..] else { return };
+        let [word, node, slots, ref rest @ ..] = text.split(' ').collect::<Vec<_>>()[..] else { return };
         let Ok(slots) = read_slot_list(slots) else { return };
         match (word, node.parse::<NodeId>()) {
             ("offered", Ok(from)) => {
@@ -49,6 +52,10 @@ impl Cluster {
                     return;
                 };
                 slots.iter().for_each(|slot| self.note_offer(slot, from, false, now));
+            }
+            ("requested", Ok(by)) => {
+                let Some(Ok(epoch)) = rest.first().map(|epoch| epoch.parse()) else { return };
+                self.note_request(&slots, by, epoch);
             }
             ("granted", Ok(to)) => self.add_grant(slots, to, true, now),
             ("dropped", _) => _ = self.forget_offers(&slots),

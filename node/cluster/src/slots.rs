@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use base::{SLOT_COUNT, Slot};
+use base::{NodeId, SLOT_COUNT, Slot};
 
 use crate::grants::Grant;
 use crate::node::{Flags, NodeIndex};
@@ -69,6 +69,8 @@ pub(crate) struct Slots {
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,
+    /// Slots of this shard that the target of a migration has asked for, with the epoch that its claim will exceed.
+    pub(crate) requests: BTreeMap<Slot, (NodeId, u64)>,
     /// Slots of this node whose grant its replicas may have heard of. They may have missed that it kept them.
     pub(crate) once_granted: SlotSet,
     /// Slots unassigned since the last report, with their previous owners.
@@ -95,6 +97,7 @@ impl Slots {
             recent_imports: BTreeMap::new(),
             handed_over: BTreeMap::new(),
             grants: Vec::new(),
+            requests: BTreeMap::new(),
             once_granted: SlotSet::default(),
             released: Vec::new(),
         }
@@ -124,6 +127,7 @@ impl Slots {
         }
         self.owners[slot.index()] = to;
         self.given_up.remove(slot);
+        self.requests.remove(&slot);
         self.not_claimed.remove(slot);
         true
     }

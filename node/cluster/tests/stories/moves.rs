@@ -181,7 +181,7 @@ pub fn first_slot(net: &Net, i: usize) -> [Slot; 1] {
 pub fn grant_and_take(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
     let (giver, taker) = (net.id(from), net.id(to));
     net.with(from, |node, now| _ = node.grant_slots(slots, taker, now));
-    net.with(to, |node, now| node.take_granted_slots(slots, giver, now));
+    net.with(to, |node, now| node.take_granted_slots(slots, giver, None, now));
 }
 
 pub fn has_deleted(net: &Net, i: usize, slot: Slot) -> bool {
@@ -200,7 +200,7 @@ fn slots_that_move_in_a_ring_stay_with_their_takers() {
             net.nodes[from].grant_slots(&slots[from], ids[(from + 1) % count], net.now);
         }
         for from in 0..count {
-            net.nodes[(from + 1) % count].take_granted_slots(&slots[from], ids[from], net.now);
+            net.nodes[(from + 1) % count].take_granted_slots(&slots[from], ids[from], None, net.now);
         }
         net.advance(3000);
         for (from, [slot]) in slots.into_iter().enumerate() {

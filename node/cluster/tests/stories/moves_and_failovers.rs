@@ -235,6 +235,60 @@ fn a_master_that_was_replaced_long_ago_does_not_win_a_slot_in_doubt() {
     assert!(is_served_by(&net, slot, 1) && !has_deleted(&net, 1, slot));
 }
 
+/// Node `from` grants `slot` to node `to`, after they have told each other their epochs. Returns that of `from`.
+fn request_and_grant(net: &mut Net, slot: Slot, from: usize, to: usize) -> u64 {
+    let ([own, asked], target) = ([from, to].map(|i| net.nodes[i].myself().config_epoch), net.id(to));
+    net.with(from, |node, _| node.note_request(&[slot].into_iter().collect(), target, own.max(asked)));
+    tell(net, from + SOURCE_REPLICA, MoveNote::Requested(target, own.max(asked)), slot);
+    tell(net, from + SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.with(from, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    own
+}
+
+#[test]
+fn a_delayed_claim_of_an_earlier_owner_does_not_end_a_move() {
+    for (earlier, keeper) in [(2, 0), (2, SOURCE_REPLICA), (3, 0), (3, SOURCE_REPLICA)] {
+        let (mut net, _) = cluster();
+        let ([slot], giver) = (first_slot(&net, earlier), net.id(earlier));
+        // Nobody hears of this epoch before the slot has moved.
+        net.mute.insert(earlier);
+        net.with(earlier, |node, _| node.raise_current_epoch(100));
+        net.command(earlier, "bumpepoch").unwrap();
+        net.last_sent.clear();
+        while !net.last_sent.contains_key(&earlier) {
+            net.advance(50);
+        }
+        let delayed = net.last_sent[&earlier].clone();
+        let epoch = request_and_grant(&mut net, slot, earlier, 0);
+        net.with(0, |node, now| node.take_granted_slots(&[slot], giver, Some(epoch), now));
+        net.mute.clear();
+        net.advance(3000);
+        request_and_grant(&mut net, slot, 0, 2);
+        if keeper == SOURCE_REPLICA {
+            net.kill(0);
+            net.advance(1500);
+        }
+        assert!(net.nodes[keeper].myself().is_master());
+        net.deliver(earlier, keeper, &delayed);
+        net.advance(20_000);
+        assert!(net.nodes[keeper].serves(slot) && !has_deleted(&net, keeper, slot), "{earlier} to {keeper}");
+    }
+}
+
+#[test]
+fn the_claim_of_a_target_exceeds_the_epochs_of_both_ends() {
+    for greatest in [0, 2] {
+        let (mut net, slot) = cluster();
+        net.mute.insert(greatest);
+        net.with(greatest, |node, _| node.raise_current_epoch(100));
+        net.command(greatest, "bumpepoch").unwrap();
+        let (source, epoch) = (net.id(0), request_and_grant(&mut net, slot, 0, 2));
+        net.mute.clear();
+        net.with(2, |node, now| node.take_granted_slots(&[slot], source, Some(epoch), now));
+        assert!(has_deleted(&net, 0, slot), "{greatest}");
+    }
+}
+
 #[test]
 fn a_slot_in_doubt_is_not_taken_by_a_node_that_was_only_told_to_import_it() {
     let (mut net, slot) = cluster();

@@ -144,11 +144,11 @@ pub(crate) enum TransferStep {
     Pause,
     /// To the target: the source has paused, at this time.
     Paused(u64),
-    /// To the source: the target requests the slots. Contains the time of the pause, and the time at which the target
-    /// learned of it.
-    Requested(u64, u64),
-    /// To the target: it owns the slots. Contains the time at which it learned of the pause.
-    Granted(u64),
+    /// To the source: the target requests the slots. Contains the time of the pause, the time at which the target
+    /// learned of it, and its epoch.
+    Requested(u64, u64, u64),
+    /// To the target: it owns the slots. Contains the time at which it learned of the pause, and the epoch of the source.
+    Granted(u64, u64),
 }
 
 /// The next step of a handover between cores.
@@ -181,7 +181,8 @@ impl World {
             Move::ByHand { slot, source, target, step } => self.by_hand(slot, source, target, step),
             Move::Whole(transfer, stage) => {
                 let next = self.as_a_whole(transfer.clone(), stage);
-                if next.is_none() && matches!(stage, TransferStep::Requested(..) | TransferStep::Granted(_)) {
+                if next.is_none() && matches!(stage, TransferStep::Requested(..) | TransferStep::Granted(..))
+                {
                     self.drop_import(&transfer);
                 }
                 next
@@ -413,30 +414,34 @@ impl World {
                 return None;
             }
             TransferStep::Paused(since) => {
+                let epoch = self.nodes[target].cluster.as_ref()?.myself().config_epoch;
                 self.moves.delete(target, slots);
                 let keys = slots.iter().flat_map(|slot| KEYS.map(|key| (*slot, key)));
                 let had: Vec<(Slot, u8)> = keys.filter(|key| self.moves.keys[source].contains(key)).collect();
                 self.moves.keys_mut(target).extend(had);
                 self.share_keys(target);
                 self.tell_replicas(target, MoveNote::Offered(from), slots);
-                TransferStep::Requested(since, now)
+                TransferStep::Requested(since, now, epoch)
             }
-            TransferStep::Requested(since, _) if now - since > PAUSE_MS / 2 => return None,
-            TransferStep::Requested(since, heard) => {
+            TransferStep::Requested(since, ..) if now - since > PAUSE_MS / 2 => return None,
+            TransferStep::Requested(since, heard, epoch) => {
                 let to = self.nodes[target].id;
+                let epoch = epoch.max(self.nodes[source].cluster.as_ref()?.myself().config_epoch);
                 self.with(source, |brain, now| brain.prepare_grant(&slots.iter().copied().collect(), now));
                 self.finish_saves(source);
+                self.with(source, |brain, _| brain.note_request(&slots.iter().copied().collect(), to, epoch));
+                self.tell_replicas(source, MoveNote::Requested(to, epoch), slots);
                 self.tell_replicas(source, MoveNote::Granted(to), slots);
                 let mut must_lapse = false;
                 self.with(source, |brain, now| must_lapse = brain.grant_slots(slots, to, now));
                 self.finish_saves(source);
                 let until = if must_lapse { u64::MAX } else { since + PAUSE_MS };
                 self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), until)));
-                TransferStep::Granted(heard)
+                TransferStep::Granted(heard, epoch)
             }
-            TransferStep::Granted(heard) if now - heard > PAUSE_MS / 4 => return None,
-            TransferStep::Granted(_) => {
-                self.with(target, |brain, now| brain.take_granted_slots(slots, from, now));
+            TransferStep::Granted(heard, _) if now - heard > PAUSE_MS / 4 => return None,
+            TransferStep::Granted(_, epoch) => {
+                self.with(target, |brain, now| brain.take_granted_slots(slots, from, Some(epoch), now));
                 self.note_claims(target);
                 return None;
             }

@@ -11,7 +11,7 @@ use runtime::log::warning;
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::migration::atomic::imports::{Import, send_word};
+use crate::migration::atomic::imports::Import;
 use crate::migration::atomic::role_forbids_migration;
 use crate::process::session::SessionId;
 use crate::writes;
@@ -54,13 +54,13 @@ pub fn fail_hopeless_imports(core: &mut Core) {
 
 /// Fails the imports whose source has been silent for `repl-timeout`. Call this once a second.
 pub fn fail_silent_imports(core: &mut Core) {
-    let Core { env, clients, migration, .. } = core;
-    for Import { sender, progress, .. } in migration.imports.iter_mut() {
-        let Some(source) = clients.of_mut(*sender) else { continue };
-        progress.count_silence(source.active_ms());
-        if progress.is_silent_for(KEEPALIVE_AFTER_S) {
-            send_word(source, "ACK");
-            clients.queue_flush(sender.index);
+    let Core { env, clients, cluster, migration, .. } = core;
+    for import in migration.imports.iter_mut() {
+        let Some(source) = clients.of_mut(import.sender) else { continue };
+        import.progress.count_silence(source.active_ms());
+        if import.progress.is_silent_for(KEEPALIVE_AFTER_S) {
+            import.respond(source, cluster, "ACK");
+            clients.queue_flush(import.sender.index);
         }
     }
     let limit_s = env.config().replication.repl_timeout;

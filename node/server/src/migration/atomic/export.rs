@@ -195,6 +195,9 @@ impl Task {
             return Err(MigrationError::Failed("Target asked for the slots too late".into()));
         }
         self.enter("failover-paused")?;
+        if let Some(epoch) = sender.link.target_epoch {
+            self.grant().note_request(epoch);
+        }
         self.grant().tell_replicas(latest).await?;
         self.enter("failover-granted")?;
         if self.grant().make(&mut sender.link, deadline).await? { Ok(()) } else { Err(unpaused()) }

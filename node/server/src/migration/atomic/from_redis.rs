@@ -196,7 +196,7 @@ impl Relay<'_> {
         if has_resumed == Some(true) || !pause.is_young(Instant::now()) {
             return Err(MigrationError::Failed("The source may have resumed its writes".into()));
         }
-        self.own.grant().await?;
+        self.own.grant(None).await?;
         Ok(self.own.await_target().await?)
     }
 

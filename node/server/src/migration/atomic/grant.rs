@@ -60,6 +60,17 @@ impl Grant<'_> {
         Err(MigrationError::Failed("Errors writing the cluster config file".into()))
     }
 
+    /// Notes, here and on the replicas, that the target had this config `epoch` when it asked for the slots.
+    pub fn note_request(&self, epoch: u64) {
+        let (slots, floor) = (self.slots.iter().copied().collect(), epoch.max(self.own_epoch()));
+        self.core.borrow_mut().cluster.note_request(&slots, self.target, floor);
+        self.send_note(MoveNote::Requested(self.target, floor));
+    }
+
+    fn own_epoch(&self) -> u64 {
+        self.core.borrow().cluster.myself().config_epoch
+    }
+
     /// Tells the replicas of the grant, and waits until they have acknowledged that or it is too late.
     pub async fn tell_replicas(&self, latest: Instant) -> Result<(), MigrationError> {
         let offset = self.send_note(MoveNote::Granted(self.target));
@@ -102,7 +113,8 @@ impl Grant<'_> {
         self.hold_reads(must_lapse);
         // A write that fails may have arrived all the same, so commands stay paused.
         let patience = deadline.saturating_duration_since(Instant::now());
-        let _ = executor::with_deadline(patience, link.grant()).await;
+        let epoch = link.target_epoch.map(|_| self.own_epoch());
+        let _ = executor::with_deadline(patience, link.grant(epoch)).await;
         let is_sibling = self.core.borrow().mesh.core_of(self.target).is_some();
         while !self.have_left(shard) {
             if !must_lapse && self.core.borrow().cluster.is_granted_until_lapse(self.slots[0]) {

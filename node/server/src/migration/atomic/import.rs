@@ -19,7 +19,7 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
 use crate::migration::atomic::import_replicas::begin_replicating_import;
-use crate::migration::atomic::imports::{Import, Progress, send_word};
+use crate::migration::atomic::imports::{Import, Progress};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
@@ -35,8 +35,6 @@ const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the sour
 const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about current slot ownership");
 
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
-
-const CANNOT_SAVE: Error = Error::new("ERR Target node cannot write its cluster configuration file");
 
 /// How often to check whether a claim is on disk.
 const SAVED_POLL: Duration = Duration::from_micros(500);
@@ -120,10 +118,6 @@ pub fn begin_import(
     slots: SlotSet,
 ) -> CommandResult {
     core.migration.check_import(&core.cluster, source, &slots)?;
-    // Its held packets may still claim these slots. The source would take one for the end of this move, and delete its keys.
-    if core.node.cannot_save() {
-        return Err(CANNOT_SAVE);
-    }
     if client.is_importing() {
         return Err(BUSY);
     }
@@ -138,25 +132,26 @@ pub fn begin_import(
     Ok(())
 }
 
-/// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH.
-pub fn advance_import(core: &mut Core, client: &mut Client, word: &str) {
+/// Handles the CLUSTER SYNCSLOTS subcommands that follow ESTABLISH. The source may add its `epoch` to the `word`.
+pub fn advance_import(core: &mut Core, client: &mut Client, word: &str, epoch: Option<u64>) {
     match core.migration.advance_import(&core.env, client.session(), word) {
         None => client.shut(),
         Some(Step::Fail(why)) => fail_import(core, client, why),
-        Some(Step::Claim) => claim_import(core, client),
+        Some(Step::Claim) => claim_import(core, client, epoch),
         Some(Step::Respond(response)) => {
             let sender = client.session();
             if !begin_replicating_import(core, sender, response)
                 && !begin_storing_import(core, sender, response)
             {
-                send_word(client, response);
+                let Some(import) = core.migration.imports.of(sender) else { return };
+                import.respond(client, &core.cluster, response);
             }
         }
     }
 }
 
 /// Claims the slots, which the source has granted while its writes are paused.
-fn claim_import(core: &mut Core, client: &mut Client) {
+fn claim_import(core: &mut Core, client: &mut Client, source_epoch: Option<u64>) {
     fail_hopeless_imports(core);
     if !sync_imported_keys(core) {
         return fail_import(core, client, NOT_LOGGED);
@@ -169,7 +164,12 @@ fn claim_import(core: &mut Core, client: &mut Client) {
     store_imported_slots(core, from_sibling);
     let Core { env, cluster, replication, .. } = core;
     replication.end_offer(&import.slots);
-    cluster.take_granted_slots(&import.slots.iter().collect::<Vec<_>>(), import.source, env.bus_now());
+    cluster.take_granted_slots(
+        &Vec::from_iter(import.slots.iter()),
+        import.source,
+        source_epoch,
+        env.bus_now(),
+    );
     core.cluster_changed();
     hold_until_saved(core, import.slots);
     notice!("Slot migration {} completed: this node serves the slots now.", import.name);

@@ -19,7 +19,6 @@ use runtime::executor;
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::migration::atomic::abort::drop_import;
-use crate::migration::atomic::imports::send_word;
 use crate::process::session::SessionId;
 use crate::storage;
 
@@ -106,7 +105,7 @@ pub fn tell_source(core: &mut Core, sender: SessionId, word: &str) {
     let Some(import) = core.migration.imports.of_mut(sender) else { return };
     import.progress.excuse_silence();
     if let Some(client) = core.clients.get_mut(sender.index) {
-        send_word(client, word);
+        import.respond(client, &core.cluster, word);
         core.clients.queue_flush(sender.index);
     }
 }

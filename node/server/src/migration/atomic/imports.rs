@@ -1,11 +1,14 @@
 //! The incoming atomic slot migrations. The protocol is described in `migration::atomic`.
 
 use base::{NodeId, Slot};
-use cluster::SlotSet;
+use cluster::{Cluster, SlotSet};
 
 use crate::client::connection::Client;
 use crate::keyspace::Data;
 use crate::process::session::SessionId;
+
+/// The word that asks for the slots.
+const REQUEST: &str = "REQUEST-FAILOVER";
 
 /// Slots whose keys another node is sending.
 pub struct Import {
@@ -17,6 +20,18 @@ pub struct Import {
     /// The connection of the source.
     pub(super) sender: SessionId,
     pub(in crate::migration) progress: Progress,
+}
+
+impl Import {
+    /// Sends `CLUSTER SYNCSLOTS word` on the connection of the `source`, which expects commands, not replies.
+    pub fn respond(&self, source: &mut Client, cluster: &Cluster, word: &str) {
+        let takes_epoch =
+            cluster.find_node(self.source).is_some_and(|node| node.sibling || node.is_ringmaster);
+        let epoch = (word == REQUEST && takes_epoch).then(|| cluster.myself().config_epoch.to_string());
+        let words = Vec::from_iter(["CLUSTER", "SYNCSLOTS", word].into_iter().chain(epoch.as_deref()));
+        source.reply_mut().array(words.len());
+        words.iter().for_each(|word| source.reply_mut().bulk(word.as_bytes()));
+    }
 }
 
 /// The stages of an import.
@@ -60,7 +75,7 @@ impl Progress {
         let (stage, state, response) = match (self.stage, word) {
             (_, "ack") => return Some((None, "ACK")),
             (Stage::Snapshot, "snapshot-eof") => (Stage::Changes, "waiting-for-paused", "REQUEST-PAUSE"),
-            (Stage::Changes, "paused") => (Stage::Requested, "failover-requested", "REQUEST-FAILOVER"),
+            (Stage::Changes, "paused") => (Stage::Requested, "failover-requested", REQUEST),
             _ => return None,
         };
         (self.stage, self.since_ms) = (stage, now_ms);
@@ -141,10 +156,4 @@ impl Imports {
     pub fn slots(&self) -> impl Iterator<Item = Slot> {
         self.0.iter().flat_map(|import| import.slots.iter())
     }
-}
-
-/// Sends `CLUSTER SYNCSLOTS word`. The source expects commands, not replies.
-pub fn send_word(source: &mut Client, word: &str) {
-    source.reply_mut().array(3);
-    [&b"CLUSTER"[..], b"SYNCSLOTS", word.as_bytes()].iter().for_each(|word| source.reply_mut().bulk(word));
 }

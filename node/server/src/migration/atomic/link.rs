@@ -33,6 +33,8 @@ pub struct Link {
     input: ReplyReader,
     /// When the last keepalive was sent.
     last_keepalive: Instant,
+    /// The config epoch with which the target has asked for the slots. Only Ringmaster tells it.
+    pub target_epoch: Option<u64>,
     /// Set if the other node is a Redis node that imports slots.
     redis: Option<RedisTarget>,
 }
@@ -49,7 +51,7 @@ impl Link {
     /// Wraps a connection. `limit` is the longest wait for any single read or write.
     pub fn new(stream: Channel, limit: Duration) -> Link {
         let (out, input) = (Vec::new(), ReplyReader::default());
-        Link { stream, limit, out, input, last_keepalive: Instant::now(), redis: None }
+        Link { stream, limit, out, input, last_keepalive: Instant::now(), target_epoch: None, redis: None }
     }
 
     /// Like [`Link::new`], for the two connections that a Redis target has opened.
@@ -101,7 +103,7 @@ impl Link {
     /// Says that all keys were sent once, and waits until the target is ready for their changes.
     pub async fn end_snapshot(&mut self) -> io::Result<()> {
         self.send_word("SNAPSHOT-EOF").await?;
-        let Some(redis) = &mut self.redis else { return self.expect_word("REQUEST-PAUSE").await };
+        let Some(redis) = &mut self.redis else { return self.expect_word("REQUEST-PAUSE").await.map(drop) };
         mem::swap(&mut self.stream, &mut redis.other);
         redis.sent = 0;
         self.await_target().await
@@ -113,12 +115,18 @@ impl Link {
             return self.await_target().await;
         }
         self.send_word("PAUSED").await?;
-        self.expect_word("REQUEST-FAILOVER").await
+        self.target_epoch =
+            self.expect_word("REQUEST-FAILOVER").await?.get(3).and_then(|epoch| epoch.parse().ok());
+        Ok(())
     }
 
-    /// Lets the target claim the slots.
-    pub async fn grant(&mut self) -> io::Result<()> {
-        self.send_word(if self.redis.is_some() { "STREAM-EOF" } else { "FAILOVER-GRANTED" }).await
+    /// Lets the target claim the slots. Only one that has told its epoch takes the `own_epoch` of this node.
+    pub async fn grant(&mut self, own_epoch: Option<u64>) -> io::Result<()> {
+        let epoch = own_epoch.map(|epoch| epoch.to_string());
+        let word = if self.redis.is_some() { "STREAM-EOF" } else { "FAILOVER-GRANTED" };
+        let words = ["CLUSTER", "SYNCSLOTS", word].into_iter().chain(epoch.as_deref());
+        self.send(&Vec::from_iter(words.map(str::as_bytes))).await?;
+        self.flush().await
     }
 
     /// Reads from the target of a migration, and sends keepalives meanwhile. If its host has restarted, only sending
@@ -145,10 +153,10 @@ impl Link {
         }
     }
 
-    /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives.
-    async fn expect_word(&mut self, word: &str) -> io::Result<()> {
+    /// Waits for `CLUSTER SYNCSLOTS word`, ignoring keepalives. Returns all words of the command.
+    async fn expect_word(&mut self, word: &str) -> io::Result<Vec<String>> {
         let words = self.read_past_keepalives().await?;
-        if has_word(&words, word) { Ok(()) } else { Err(io::Error::other(words.join(" "))) }
+        if has_word(&words, word) { Ok(words) } else { Err(io::Error::other(words.join(" "))) }
     }
 
     async fn read_past_keepalives(&mut self) -> io::Result<Vec<String>> {

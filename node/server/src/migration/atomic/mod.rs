@@ -14,6 +14,8 @@
 //!   receives the claim on the bus, deletes its keys
 //! ```
 //!
+//! Between Ringmaster nodes, the last two words are followed by the config epoch of their sender.
+//!
 //! Keys go as the commands that recreate them, so a large one goes in pieces. Until few changes are left, the source then
 //! sends the present values of small keys that were written, and the commands that have changed large ones.
 //!

@@ -193,7 +193,9 @@ pub fn sync_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" if call.client.is_importing() => {
-            advance_import(core, call.client, &word);
+            let epoch =
+                call.args.get(3).and_then(|epoch| base::number::parse_integer(epoch)?.try_into().ok());
+            advance_import(core, call.client, &word, epoch);
             Ok(())
         }
         "ack" | "snapshot-eof" | "paused" | "failover-granted" | "request-pause" | "request-failover" => {
