@@ -101,7 +101,9 @@ fn a_takeover_fails_the_script_and_undoes_it() {
 
 #[test]
 fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
-    for (is_ingress, is_in_multi) in [(false, false), (false, true), (true, false), (true, true)] {
+    let unlogged = SCRIPT.replacen('"', "\"redis.set_repl(redis.REPL_NONE) ", 1);
+    let ways = [(false, false), (false, true), (true, false), (true, true)].map(|way| (way, SCRIPT));
+    for ((is_ingress, is_in_multi), text) in ways.into_iter().chain([((false, false), &unlogged[..])]) {
         let server = Server::start(1, &QUICK);
         let (master, replica) = (&server.process, ringmaster(1, &[]));
         attach(&replica, master);
@@ -109,7 +111,7 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
         assert_eq!(ask(&replica, "CONFIG SET repl-diskless-sync yes repl-diskless-sync-delay 600"), "OK");
         let port = if is_ingress { server.ingress } else { master.port };
         let (mut caller, mut reader) = (Client::connect(port), Client::connect(master.port));
-        let script = format!("EVAL {SCRIPT} 2 {{b}}1 {{b}}2");
+        let script = format!("EVAL {text} 2 {{b}}1 {{b}}2");
         if is_in_multi {
             expect(&mut caller, &format!("MULTI;{script};INCR {{b}}3"), "+QUEUED");
         }
@@ -126,6 +128,24 @@ fn a_demoted_master_holds_all_of_it_until_its_full_sync() {
 
 /// A part of a script that lasts until somebody sends a wrong password.
 const AWAIT_SIGN: &str = "repeat until redis.call('INFO', 'errorstats'):find('WRONGPASS')";
+
+#[test]
+fn a_change_of_its_user_does_not_cut_a_suspended_transaction_short() {
+    for change in ["ACL SETUSER app -incr", "ACL DELUSER app"] {
+        let server = Server::start(2, &QUICK);
+        let [mut caller, mut beside, mut admin] = [0, 0, 1].map(|core| server.core(core));
+        expect(&mut admin, "ACL SETUSER app on nopass ~* +@all -debug", "+OK");
+        expect(&mut caller, "AUTH app any", "+OK");
+        let later = "INCR b;EVAL \"return redis.call('INCR', KEYS[1])\" 1 b";
+        expect(&mut caller, &format!("MULTI;INCR b;EVAL \"{AWAIT_SIGN}\" 1 b;{later}"), "+QUEUED");
+        send(&mut caller, "EXEC");
+        wait_until("the script is suspended", || beside.line("PING").text().starts_with("BUSY"));
+        assert!(!admin.line(change).to_string().starts_with('-'), "{change}");
+        expect(&mut beside, "AUTH nobody wrong", "-WRONGPASS");
+        wait_until("the script has ended", || beside.line("PING").text() == "PONG");
+        expect(&mut beside, "GET b", "3");
+    }
+}
 
 #[test]
 fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {

@@ -71,6 +71,8 @@ pub struct AccessControl {
     users: Arc<Users>,
     /// The version of `users`; see [`SharedUsers`].
     users_version: u64,
+    /// While the rest of a suspended transaction runs: its user as it was at EXEC.
+    kept: Option<Arc<User>>,
     /// ACL LOG.
     log: acl::Log,
 }
@@ -79,13 +81,29 @@ impl AccessControl {
     /// Starts with the newest users of the process.
     pub fn new(users: &SharedUsers) -> AccessControl {
         let (users, users_version) = users.newest();
-        AccessControl { users, users_version, log: acl::Log::default() }
+        AccessControl { users, users_version, kept: None, log: acl::Log::default() }
     }
 
     /// The users of the process, as far as this core has seen changes.
     #[inline]
     pub fn users(&self) -> &Users {
         &self.users
+    }
+
+    /// The user with this ID, for a command that runs now.
+    #[inline]
+    pub fn user(&self, id: UserId) -> Option<&Arc<User>> {
+        self.kept.as_ref().filter(|kept| kept.id() == id).or_else(|| self.users.by_id(id))
+    }
+
+    /// Has the commands to come run with these earlier rules of their user, or ends that.
+    pub fn keep_rules(&mut self, user: Option<Arc<User>>) {
+        self.kept = user;
+    }
+
+    /// Whether there are such rules, and they permit a command.
+    pub fn kept_rules_permit(&self, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
+        self.kept.as_ref().is_some_and(|kept| self.permits_user(kept.id(), db, command, args))
     }
 
     /// The login of a new client: the default user.
@@ -105,7 +123,7 @@ impl AccessControl {
 
     /// Whether the rules of `user` permit a command. A denial is neither counted nor logged.
     pub fn permits_user(&self, user: UserId, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
-        self.users.by_id(user).is_some_and(|user| user.check_in(db.into(), &command, args).is_ok())
+        self.user(user).is_some_and(|user| user.check_in(db.into(), &command, args).is_ok())
     }
 
     /// Whether `user` may run a command that may read keys it does not name. Such a command needs permission to read
@@ -118,7 +136,7 @@ impl AccessControl {
         args: &Args<'_>,
     ) -> bool {
         let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &command, args);
-        !command.reads_unnamed_keys() || self.users.by_id(user).is_some_and(may)
+        !command.reads_unnamed_keys() || self.user(user).is_some_and(may)
     }
 
     /// The user of a session, with its present rules.

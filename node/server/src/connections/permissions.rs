@@ -113,7 +113,7 @@ pub fn permit_in_exec(
     command: CommandRef,
     args: &Args<'_>,
 ) -> CommandResult {
-    if client.may_run_everything() {
+    if client.may_run_everything() || core.access.kept_rules_permit(client.next_db(), command, args) {
         return Ok(());
     }
     permit(core, client, command, args, Context::Multi).map_err(|denial| {

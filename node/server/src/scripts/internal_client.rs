@@ -33,8 +33,8 @@ impl Scripting {
 
 /// Takes the internal client, with the user of `context`. Creates it on first use.
 pub fn take_client(core: &mut Core, context: ExecContext) -> Result<Box<Client>, Error> {
-    let users = core.access.users();
-    let user = context.user.and_then(|user| users.by_id(user)).unwrap_or(users.default_user());
+    let user =
+        context.user.and_then(|user| core.access.user(user)).unwrap_or(core.access.users().default_user());
     let mut client = match core.scripting.internal_client.take() {
         Some(client) => client,
         None => Client::internal(&core.env, user.clone())

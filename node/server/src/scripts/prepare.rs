@@ -123,7 +123,7 @@ pub fn run_script(
     if meets_open_slots {
         running.routed_keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
     }
-    running.user = caller.context.user.and_then(|user| core.access.users().by_id(user).cloned());
+    running.user = caller.context.user.and_then(|user| core.access.user(user).cloned());
     core.begin_batch();
     // The script's start is later than that of this event loop iteration. But no key may expire within a transaction.
     running.clock_ms = if is_alone { running.started_us / 1000 } else { core.env.now_ms() };

@@ -126,6 +126,8 @@ pub struct RemainingExec {
     pub queue: VecDeque<Queued>,
     /// The slot of the transaction's keys.
     pub slot: Option<Slot>,
+    /// The user as it was at EXEC. A later change of its rules must not refuse half of the transaction.
+    pub user: Arc<User>,
     /// The number of all its commands.
     pub len: usize,
     /// The reply so far.

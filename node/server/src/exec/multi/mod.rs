@@ -37,7 +37,14 @@ fn run_transaction(core: &mut Core, client: &mut Client, transaction: Transactio
         let mut reply = Reply::new(client.proto());
         reply.append_part(client.reply(), start, client.reply().mark());
         client.reply_mut().truncate(start);
-        core.scripting.keep_exec(RemainingExec { queue, slot, len, reply, failure: None });
+        core.scripting.keep_exec(RemainingExec {
+            queue,
+            slot,
+            user: client.user().clone(),
+            len,
+            reply,
+            failure: None,
+        });
     }
 }
 
@@ -115,10 +122,12 @@ pub fn resume_transaction(
 fn run_rest(core: &mut Core, client: &mut Client, caller: Caller, mut rest: RemainingExec) -> Option<Reply> {
     // The client's own buffer may hold earlier replies, so the transaction's reply is built in a separate one.
     mem::swap(client.reply_mut(), &mut rest.reply);
+    core.access.keep_rules(Some(rest.user.clone()));
     let is_complete = run_queue(core, client, &mut rest.queue, rest.slot, |_, client| ExecContext {
         db: client.db(),
         ..caller.context
     });
+    core.access.keep_rules(None);
     mem::swap(client.reply_mut(), &mut rest.reply);
     if is_complete {
         return Some(rest.failure.unwrap_or(rest.reply));
