@@ -25,6 +25,7 @@ use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::exec::admission;
+use crate::process::CoreState;
 use crate::process::session::SessionId;
 use crate::writes::{in_database, key_exists};
 
@@ -138,7 +139,7 @@ fn may_pop(core: &Core, wait: &Blocked) -> bool {
     let is_ahead = core.mesh.gates().is_running_piece() && !core.coordinator.is_open();
     wait.claim().is_some()
         && (is_ahead || !core.coordinator.in_transaction())
-        && !core.env.process().any_core_holds_writes()
+        && !core.env.process().any_core(CoreState::HoldsWrites)
         && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
         && wait.keys().iter().all(|key| core.admits_writes_in(key_slot(key)))
 }

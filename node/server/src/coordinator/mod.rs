@@ -27,8 +27,8 @@ use smallvec::SmallVec;
 use store::DbIndex;
 pub use turns::{Turns, end_turn};
 
-use crate::process::Process;
 use crate::process::session::SessionId;
+use crate::process::{CoreState, Counted, Process};
 
 /// Numbers of cores.
 pub type Cores = SmallVec<[u16; 8]>;
@@ -104,14 +104,8 @@ pub struct Coordinator {
     has_batch: bool,
     /// Cores whose transactions this one has held back. They are told when to try again.
     postponed: BTreeSet<u16>,
-    /// The process counts this core among those that hold back writes.
-    holds_writes: bool,
-    /// The process counts this core among those that could stop a script.
-    stops_scripts: bool,
-    /// The process counts this core among those that refuse some commands.
-    refuses: bool,
-    /// The process counts this core among those with replicas.
-    has_replicas: bool,
+    /// The states in which the process counts this core.
+    states: Counted,
 }
 
 impl Coordinator {
@@ -234,30 +228,9 @@ impl Coordinator {
         }
     }
 
-    /// Lets the process know whether this core has replicas.
+    /// Lets the process know whether this core is in a state.
     #[inline]
-    pub fn publish_replicas(&mut self, process: &Process, has_replicas: bool) {
-        if mem::replace(&mut self.has_replicas, has_replicas) != has_replicas {
-            process.count_core_with_replicas(has_replicas);
-        }
-    }
-
-    /// See [`Process::any_core_stops_scripts`].
-    #[inline]
-    pub fn publish_stop(&mut self, process: &Process, stops_scripts: bool) {
-        if mem::replace(&mut self.stops_scripts, stops_scripts) != stops_scripts {
-            process.count_stopping_core(stops_scripts);
-        }
-    }
-
-    /// Lets the process know whether this core holds back writes, and whether it refuses some commands.
-    #[inline]
-    pub fn publish_obstacles(&mut self, process: &Process, holds_writes: bool, refuses: bool) {
-        if mem::replace(&mut self.holds_writes, holds_writes) != holds_writes {
-            process.count_holding_core(holds_writes);
-        }
-        if mem::replace(&mut self.refuses, refuses) != refuses {
-            process.count_refusing_core(refuses);
-        }
+    pub fn publish(&mut self, process: &Process, state: CoreState, is_so: bool) {
+        process.core_states().set(&mut self.states, state, is_so);
     }
 }

@@ -19,8 +19,8 @@ use crate::coordinator::{CoreSet, Cores, Miss, Share, distinct};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::gates::Tickets;
-use crate::process::Process;
 use crate::process::session::SessionId;
+use crate::process::{CoreState, Process};
 use crate::{blocking, ingress};
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
@@ -57,12 +57,12 @@ impl Core {
         Ok(may_begin)
     }
 
-    /// Begins a transaction. One that `needs_siblings` waits for the lock, and this core's keys may change meanwhile.
+    /// Begins a transaction on all cores. It waits for the lock, and this core's keys may change meanwhile.
     ///
     /// # Errors
     /// A script keeps the process busy, or the process is stopping.
-    pub fn begin_cross_core(&mut self, needs_siblings: bool) -> Result<(), Error> {
-        self.begin_on(needs_siblings.then_some(&CoreSet::ALL))
+    pub fn begin_cross_core(&mut self) -> Result<(), Error> {
+        self.begin_on(Some(&CoreSet::ALL))
     }
 
     /// The same with the lock on these `cores`, which include this one. Unless they are all, [`Core::reach`] holds them.
@@ -127,8 +127,8 @@ impl Core {
         if !process.has_ingress() {
             return Ok(());
         }
-        self.coordinator.publish_obstacles(&process, true, self.coordinator.refuses);
-        self.coordinator.publish_stop(&process, true);
+        self.coordinator.publish(&process, CoreState::HoldsWrites, true);
+        self.coordinator.publish(&process, CoreState::StopsScripts, true);
         if self.coordinator.in_transaction() || self.propagation.in_batch() || !has_siblings(self) {
             return Ok(());
         }
@@ -136,7 +136,7 @@ impl Core {
         // A script that runs without the lock can also come to this core, if it leaves its slot.
         for core_index in self.sibling_cores() {
             while self.mesh.gates().is_reserved(core_index) {
-                self.begin_cross_core(true)?;
+                self.begin_cross_core()?;
                 let busy = self.on_core(core_index, |core| core.busy_script_error());
                 self.end_cross_core(true);
                 busy.map_or(Ok(()), Err)?;

@@ -5,6 +5,7 @@ use base::Slot;
 use crate::coordinator::{CoreSet, distinct};
 use crate::core::Core;
 use crate::core::message::Message;
+use crate::process::CoreState;
 use crate::process::session::SessionId;
 
 #[test]
@@ -17,7 +18,7 @@ fn the_lock_is_taken_only_for_siblings_and_given_up_at_the_end() {
     let mut cores = Core::siblings_for_test(2, |_| ());
     for (core, needs_siblings) in [(0, false), (0, true), (1, true)] {
         let core = &mut cores[core];
-        core.begin_cross_core(needs_siblings).unwrap();
+        core.begin_on(needs_siblings.then_some(&super::CoreSet::ALL)).unwrap();
         assert!(core.coordinator.is_open());
         assert_eq!(core.coordinator.has_lock(), needs_siblings);
         core.end_cross_core(true);
@@ -41,7 +42,7 @@ fn a_request_that_cannot_pass_after_all_waits_for_its_turn_and_its_core_goes_on(
 #[test]
 fn a_suspended_transaction_keeps_the_lock_and_forgets_the_owners() {
     let core = &mut Core::siblings_for_test(2, |_| ())[0];
-    core.begin_cross_core(true).unwrap();
+    core.begin_cross_core().unwrap();
     core.coordinator.confirm_owners([(Slot::ZERO, 0)]);
     assert_eq!(core.coordinator.confirmed_owner(Slot::ZERO), Some(0));
     core.suspend_cross_core();
@@ -65,7 +66,7 @@ fn a_core_with_a_suspended_script_keeps_its_writes_apart_from_the_transaction() 
 fn no_transaction_begins_while_the_process_stops() {
     let core = &mut Core::siblings_for_test(2, |_| ())[0];
     core.env.process().stop();
-    assert!(core.begin_cross_core(true).is_err());
+    assert!(core.begin_cross_core().is_err());
     assert!(!core.coordinator.has_lock() && !core.coordinator.is_open());
 }
 
@@ -88,9 +89,10 @@ fn a_postponed_coordinator_is_told_once_to_try_again() {
 fn a_core_is_counted_once_however_often_it_publishes() {
     let Core { coordinator, env, .. } = &mut Core::for_test();
     for _ in 0..2 {
-        coordinator.publish_obstacles(env.process(), true, false);
+        coordinator.publish(env.process(), CoreState::HoldsWrites, true);
     }
-    assert!(env.process().any_core_holds_writes() && !env.process().any_core_refuses());
-    coordinator.publish_obstacles(env.process(), false, true);
-    assert!(!env.process().any_core_holds_writes() && env.process().any_core_refuses());
+    assert!(env.process().any_core(CoreState::HoldsWrites) && !env.process().any_core(CoreState::Refuses));
+    coordinator.publish(env.process(), CoreState::HoldsWrites, false);
+    coordinator.publish(env.process(), CoreState::Refuses, true);
+    assert!(!env.process().any_core(CoreState::HoldsWrites) && env.process().any_core(CoreState::Refuses));
 }

@@ -11,6 +11,7 @@ use crate::client::transaction::Transaction;
 use crate::connections::limits;
 use crate::core::{Core, Message};
 use crate::exec::admission::owner_refuses_commands;
+use crate::process::CoreState;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor;
 use crate::{eviction, ingress, migration, pubsub, replication, scripts, tracking};
@@ -113,13 +114,14 @@ impl Core {
             || self.migration.importing_slots().next().is_some()
             || self.cluster.has_open_slots() && self.cluster.myself().is_master();
         let refuses = owner_refuses_commands(self);
-        self.coordinator.publish_obstacles(self.env.process(), holds, refuses);
+        self.coordinator.publish(self.env.process(), CoreState::HoldsWrites, holds);
+        self.coordinator.publish(self.env.process(), CoreState::Refuses, refuses);
         let stops = holds
             && (is_paused
                 || self.migration.stops_scripts()
                 || self.cluster.unsettled_moves().next().is_some());
-        self.coordinator.publish_stop(self.env.process(), stops);
-        self.coordinator.publish_replicas(self.env.process(), self.cluster.has_replicas());
+        self.coordinator.publish(self.env.process(), CoreState::StopsScripts, stops);
+        self.coordinator.publish(self.env.process(), CoreState::HasReplicas, self.cluster.has_replicas());
     }
 
     /// Continues eviction, and holds back writes while siblings are behind with their messages.

@@ -13,7 +13,7 @@ use crate::mesh::sized_message::Parcel;
 /// Aligns the cores, and `then` runs on each. Returns false if that must be tried again later.
 pub fn run(core: &mut Core, then: impl Fn(&mut Core) + Sync) -> bool {
     let is_ending = core.alignment.has_begun && core.shared.shutdown.is_requested();
-    if is_ending || core.begin_cross_core(true).is_err() {
+    if is_ending || core.begin_cross_core().is_err() {
         return false;
     }
     let cores = core.all_cores();

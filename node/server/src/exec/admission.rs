@@ -16,6 +16,7 @@ use crate::client::subscriber_rules::subscriber_forbids;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::permissions;
 use crate::core::Core;
+use crate::process::CoreState;
 use crate::route::{DOWN, INTERRUPTED, READ_ONLY};
 
 const SAVING_FAILS: Error = Error::new(
@@ -126,7 +127,7 @@ pub fn refuses_commands(core: &Core) -> bool {
 /// Whether that may be so for any core whose keys the ingress serves. If not, a client's core admits a command for its
 /// siblings without asking them.
 pub fn process_refuses_commands(core: &Core) -> bool {
-    core.env.process().any_core_refuses()
+    core.env.process().any_core(CoreState::Refuses)
         || owner_refuses_commands(core)
         || core.cluster.is_process_of_replicas()
 }

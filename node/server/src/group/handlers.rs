@@ -14,10 +14,11 @@ use crate::core::Core;
 use crate::group::drive::{self, member};
 use crate::group::member::Duty;
 use crate::group::{file, switch};
-use crate::ingress::follow::{BUSY, is_any_core_busy};
+use crate::ingress::follow::is_any_core_busy;
 use crate::mesh::sized_message::Parcel;
 use crate::process::folders::group_file;
 use crate::replication::process::Address;
+use crate::scripts::BUSY_SCRIPT;
 
 /// The reply to a command that would change the role of the process or of a core behind the back of the group.
 pub const IN_GROUP: Error =
@@ -46,7 +47,7 @@ fn formed(core: &mut Core) -> Result<&mut Cluster, Error> {
 /// All subcommands of GROUP.
 pub fn group(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (words, peer) = (&call.args[..], call.client.peer().to_string());
-    core.begin_cross_core(true)?;
+    core.begin_cross_core()?;
     let outcome = match call.kind {
         ServerCommand::GroupCreate => create(core),
         ServerCommand::GroupAdd => on_first(core, |core| add(core, &Args::new(words))),
@@ -69,7 +70,7 @@ fn create(core: &mut Core) -> CommandResult {
         });
     }
     if is_any_core_busy(core) {
-        return Err(BUSY);
+        return Err(BUSY_SCRIPT);
     }
     if core.shared.replication.with(|shared| shared.failover()).is_some()
         || core.shared.shutdown.is_requested()
@@ -148,7 +149,7 @@ fn check_source(source: Option<&Address>) -> CommandResult {
 pub fn set_source(core: &mut Core, source: Option<Address>) -> CommandResult {
     check_source(source.as_ref())?;
     if is_any_core_busy(core) {
-        return Err(BUSY);
+        return Err(BUSY_SCRIPT);
     }
     // Sentinel sends that to a former replica which has been promoted without it.
     let is_empty = |core: &mut Core| core.data.keys().are_empty();

@@ -24,7 +24,7 @@ use crate::connections::handlers::acl::is_log_reset;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
-use crate::ingress::forward::{core_of_slot, header_of, send_request, send_to_all};
+use crate::ingress::forward::{core_of_slot, header_of, send_request};
 use crate::ingress::{answers, count_call, each_slot};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
@@ -232,7 +232,8 @@ fn collect_reports(
     let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Report(Box::new(pending)));
-    send_to_all(core, &header_of(&core.tracking, client, Kind::Report, command, Slot::ZERO, reply_seq), args);
+    let header = header_of(&core.tracking, client, Kind::Report, command, Slot::ZERO, reply_seq);
+    core.mesh.siblings().for_each(|sibling| send_request(core, &header, args, sibling));
     Ok(())
 }
 

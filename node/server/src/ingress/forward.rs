@@ -10,8 +10,6 @@ use crate::blocking::is_restore;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
-use crate::ingress::Ingress;
-use crate::ingress::queued::Outbox;
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
@@ -106,13 +104,6 @@ pub(super) fn run_here_later(core: &mut Core, header: &Header, args: &Args<'_>) 
     core.postponed.retry();
 }
 
-impl Ingress {
-    #[inline]
-    pub(super) fn outbox(&mut self) -> &mut Outbox {
-        &mut self.outbox
-    }
-}
-
 /// Sends the request that has just been forwarded, if it is a large one.
 #[inline]
 pub fn send_large_request(core: &mut Core) {
@@ -140,11 +131,6 @@ pub(super) fn send_request(core: &mut Core, header: &Header, args: &Args<'_>, co
     if let Some(out) = core.mesh.requests(core_index) {
         frame::write_request(out, header, args);
     }
-}
-
-/// Sends a request to all siblings.
-pub(super) fn send_to_all(core: &mut Core, header: &Header, args: &Args<'_>) {
-    core.mesh.siblings().for_each(|core_index| send_request(core, header, args, core_index));
 }
 
 /// What a sibling must know of a request and its client.

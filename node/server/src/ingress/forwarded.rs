@@ -21,13 +21,14 @@ use crate::eviction::make_room;
 use crate::exec::admission;
 use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
-use crate::ingress::{answers, count_script_call, deferred};
+use crate::ingress::{answers, deferred};
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind, Words};
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::scripts::{Caller, with_internal_client};
+use crate::telemetry::CommandRun;
 use crate::writes::watch_key;
 use crate::{scripts, tracking};
 
@@ -342,7 +343,14 @@ fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Repl
                 Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
             let outcome = scripts::run_script(core, caller, command, args, reply);
             if was_suspended || !core.scripting.is_suspended() {
-                count_script_call(core, command, args, start, outcome.is_err(), reply.len() - before);
+                let is_nested = core.propagation.batch().depth() > 0;
+                let run = CommandRun { command, args, start, failed: outcome.is_err(), is_nested };
+                core.telemetry.count_server_command(
+                    &core.env,
+                    run,
+                    reply.len() - before,
+                    core.scripting.is_running(),
+                );
             }
             outcome
         }

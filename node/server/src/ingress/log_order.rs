@@ -17,6 +17,7 @@ use crate::client::pause::MAY_WRITE;
 use crate::client::transaction::Transaction;
 use crate::core::Core;
 use crate::ingress::{Ingress, Path, queued};
+use crate::process::CoreState;
 use crate::process::session::SessionId;
 
 /// The clients that wait for the logs of this core.
@@ -92,7 +93,8 @@ pub(super) fn may_write(client: &Client, command: CommandRef) -> bool {
 #[inline]
 pub(super) fn follows_earlier(core: &mut Core, client: &mut Client, writer: u16) -> bool {
     // A sibling passes a command on if its key has moved.
-    let may_hop = |core: &Core| writer != core.env.index() && core.env.process().any_core_holds_writes();
+    let may_hop =
+        |core: &Core| writer != core.env.index() && core.env.process().any_core(CoreState::HoldsWrites);
     let follows = predecessor(core, client).is_none_or(|last| {
         !may_hop(core) && (last == writer || !client.awaits_commands() && queued::tie(core, [last, writer]))
     });

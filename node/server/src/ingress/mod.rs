@@ -61,7 +61,6 @@ use crate::ingress::lent_replies::{LentReplies, LentReply};
 use crate::ingress::queued::{Backlogs, Outbox};
 use crate::mesh::frame::Header;
 use crate::process::session::SessionId;
-use crate::propagation::Propagation;
 use crate::telemetry::CommandRun;
 
 /// What a core keeps for requests and replies between it and its siblings.
@@ -106,30 +105,8 @@ impl Ingress {
     }
 }
 
-fn command_run<'a>(
-    propagation: &Propagation,
-    command: CommandRef,
-    args: &'a Args<'a>,
-    start: TscInstant,
-    failed: bool,
-) -> CommandRun<'a> {
-    CommandRun { command, args, start, failed, is_nested: propagation.batch().depth() > 0 }
-}
-
 /// Counts a server command that began at `start`.
 fn count_call(core: &mut Core, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-    core.telemetry.count_command(&core.env, command_run(&core.propagation, command, args, start, failed));
-}
-
-/// Counts a script, whose reply has `bytes_out` bytes.
-fn count_script_call(
-    core: &mut Core,
-    command: CommandRef,
-    args: &Args<'_>,
-    start: TscInstant,
-    failed: bool,
-    bytes_out: usize,
-) {
-    let run = command_run(&core.propagation, command, args, start, failed);
-    core.telemetry.count_server_command(&core.env, run, bytes_out, core.scripting.is_running());
+    let is_nested = core.propagation.batch().depth() > 0;
+    core.telemetry.count_command(&core.env, CommandRun { command, args, start, failed, is_nested });
 }

@@ -19,6 +19,7 @@ use crate::ingress::forward::{Via, forward};
 use crate::ingress::log_order::{follows_earlier, may_write, predecessor};
 use crate::ingress::queued;
 use crate::ingress::slot_scripts::{begin_script, is_undisturbed, may_await_siblings};
+use crate::process::CoreState;
 use crate::route::{self, KeySlots};
 use crate::scripts::ScriptKeys;
 
@@ -80,7 +81,7 @@ pub fn choose_path(
     if command.has(table::ADMIN) || matches!(command.run, Run::Server(ServerCommand::ScriptFlush)) {
         return None;
     }
-    let is_in_outbox = client.ahead() == core.ingress.outbox().ahead();
+    let is_in_outbox = client.ahead() == core.ingress.outbox.ahead();
     if path == Path::Pipeline && is_in_outbox {
         return Some(Path::Outbox);
     }
@@ -92,7 +93,7 @@ pub fn choose_path(
     }
     // Messages for one slot take one way, unless its keys are moving.
     let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))
-        if earlier == slot && !core.env.process().any_core_holds_writes()
+        if earlier == slot && !core.env.process().any_core(CoreState::HoldsWrites)
             || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
     client.expect_requests(true);
     (is_on_same_way && path != Path::AnyCore && !minds_messages).then_some(Path::Owner)
@@ -136,7 +137,7 @@ pub(super) fn path_of(
                 ScriptKeys::Confined if args[2] == b"1" => true,
                 ScriptKeys::Tagged if is_undisturbed(core, slot) => false,
                 // MIGRATE may have left its keys on two cores.
-                _ if core.env.process().any_core_holds_writes() => return Path::AnyCore,
+                _ if core.env.process().any_core(CoreState::HoldsWrites) => return Path::AnyCore,
                 ScriptKeys::Confined => true,
                 // As a message, it would make the next request wait.
                 ScriptKeys::Declared if client.is_pipelining() => return Path::AnyCore,

@@ -14,6 +14,7 @@ use crate::command::Obstacle;
 use crate::core::Core;
 use crate::ingress::answer;
 use crate::ingress::cross_core::{admit_command, end_or_suspend};
+use crate::process::CoreState;
 use crate::propagation::batch::PropagationBatch;
 use crate::route::{is_moving, serving_core};
 use crate::scripts::ScriptKeys;
@@ -23,8 +24,8 @@ use crate::telemetry::Way;
 #[inline]
 pub(super) fn is_undisturbed(core: &Core, slot: Slot) -> bool {
     let (process, owner) = (core.env.process(), || serving_core(&core.cluster, core.env.index(), slot));
-    !process.any_core_holds_writes()
-        || !process.any_core_stops_scripts()
+    !process.any_core(CoreState::HoldsWrites)
+        || !process.any_core(CoreState::StopsScripts)
             && owner().is_some_and(|owner| core.mesh.gates().shows(owner, slot))
 }
 
@@ -68,7 +69,7 @@ pub(super) fn begin_script(
     core.mesh.gates().reserve(Some(slot));
     let process = core.env.process();
     let may_be_stopped = is_split
-        || keys == ScriptKeys::Tagged && process.any_core_stops_scripts()
+        || keys == ScriptKeys::Tagged && process.any_core(CoreState::StopsScripts)
         || core.shared.shutdown.is_requested()
         || process.is_starting();
     if keys != ScriptKeys::Unknown && !may_be_stopped {
@@ -77,7 +78,7 @@ pub(super) fn begin_script(
         return Ok(());
     }
     core.mesh.gates().reserve(None);
-    core.begin_cross_core(true).map_err(Obstacle::State)?;
+    core.begin_cross_core().map_err(Obstacle::State)?;
     admit_command(core, command, args, context).inspect_err(|_| core.end_cross_core(true))?;
     core.coordinator.tie_own_log();
     core.telemetry.count_way(Way::Locked);

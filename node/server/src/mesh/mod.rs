@@ -142,30 +142,15 @@ pub struct Mesh<M> {
 
 /// Creates the connected meshes of all cores, in the order of their numbers.
 pub fn connect_cores<M: Payload>(cores: usize) -> Vec<Mesh<M>> {
-    let wakers: Vec<Arc<CoreWaker>> = (0..cores).map(|_| Arc::new(CoreWaker::new())).collect();
-    let mut senders: Vec<Vec<Option<Sender<Stamped<M>>>>> = Vec::new();
-    let mut receivers: Vec<Vec<Option<Receiver<Stamped<M>>>>> =
-        (0..cores).map(|_| (0..cores).map(|_| None).collect()).collect();
-    for from in 0..cores {
-        let mut row = Vec::new();
-        for (to, receivers) in receivers.iter_mut().enumerate() {
-            let (sender, receiver) = queue::new(queue_len(cores));
-            row.push((from != to).then_some(sender));
-            receivers[from] = (from != to).then_some(receiver);
-        }
-        senders.push(row);
-    }
-    let peers = senders.into_iter().zip(receivers).map(|(senders, receivers)| {
-        let ends = senders.into_iter().zip(receivers).zip(&wakers);
-        ends.map(|((sender, receiver), waker)| Some(PeerQueue::new(sender?, receiver?, waker.clone())))
-            .collect()
-    });
-    let peers: Vec<Vec<Option<PeerQueue<M>>>> = peers.collect();
-
     let pulses: Arc<[Pulse]> = (0..cores).map(|_| Pulse::default()).collect();
-    let mesh =
-        |(core, (peers, gates))| Mesh::new(core, Arc::clone(&wakers[core]), gates, pulses.clone(), peers);
-    peers.into_iter().zip(Gates::connect(cores)).enumerate().map(mesh).collect()
+    let mesh = |(core, gates)| Mesh::new(core, cores, gates, pulses.clone());
+    let mut all: Vec<Mesh<M>> = Gates::connect(cores).enumerate().map(mesh).collect();
+    for (a, b) in (0..cores).flat_map(|a| (0..a).map(move |b| (a, b))) {
+        let ((to_a, from_b), (to_b, from_a)) = (queue::new(queue_len(cores)), queue::new(queue_len(cores)));
+        all[a].peers[b] = Some(PeerQueue::new(to_b, from_b, all[b].waker.clone()));
+        all[b].peers[a] = Some(PeerQueue::new(to_a, from_a, all[a].waker.clone()));
+    }
+    all
 }
 
 impl<M: Payload> PeerQueue<M> {
@@ -216,23 +201,17 @@ impl<M: Payload> PeerQueue<M> {
 }
 
 impl<M: Payload> Mesh<M> {
-    fn new(
-        core: usize,
-        waker: Arc<CoreWaker>,
-        gates: Gates,
-        pulses: Arc<[Pulse]>,
-        peers: Vec<Option<PeerQueue<M>>>,
-    ) -> Mesh<M> {
+    fn new(core: usize, cores: usize, gates: Gates, pulses: Arc<[Pulse]>) -> Mesh<M> {
         Mesh {
             node_ids: Vec::new(),
             own: bit_of(core),
             unread: 0,
             addressed: 0,
-            waker,
+            waker: Arc::new(CoreWaker::new()),
             gates,
             pulses: Pulses::new(pulses, core as u16),
             pieces_seen: 0,
-            peers,
+            peers: (0..cores).map(|_| None).collect(),
             passed_over: VecDeque::new(),
             spare: Vec::new(),
             unsent: Unsent::default(),

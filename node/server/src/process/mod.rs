@@ -12,8 +12,10 @@
 //! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
 //! - `session`: how cores refer to one another's clients. `client_moves`: what they know of those that change cores.
+//! - `core_states`: whether any core holds back writes, refuses commands or has replicas.
 
 mod client_moves;
+mod core_states;
 pub mod descriptors;
 pub mod env;
 pub mod folders;
@@ -41,6 +43,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use acl::Users;
 use cluster::ProcessId;
 use config::{Config, SharedConfig};
+pub use core_states::{CoreState, CoreStates, Counted};
 pub use location::CoreLocation;
 pub use logging::{configure_log, fatal, open_log};
 use runtime::clock::SteadyClock;
@@ -96,14 +99,7 @@ pub struct Process {
     coordinator_lock: CoordinatorLock,
     /// The number of suspended scripts that have that lock.
     suspended_scripts: AtomicUsize,
-    /// The number of cores that hold back writes or may do so soon.
-    cores_holding_writes: AtomicUsize,
-    /// Those of them that could refuse the command of a script now.
-    cores_stopping_scripts: AtomicUsize,
-    /// The number of cores with slots whose state forbids some commands.
-    cores_refusing: AtomicUsize,
-    /// The number of cores that have replicas.
-    cores_with_replicas: AtomicUsize,
+    core_states: CoreStates,
     client_moves: ClientMoves,
     log_bursts: Arc<Bursts>,
     stopping: AtomicBool,
@@ -135,10 +131,7 @@ impl Process {
             storage: Storage::default(),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             suspended_scripts: AtomicUsize::new(0),
-            cores_holding_writes: AtomicUsize::new(0),
-            cores_stopping_scripts: AtomicUsize::new(0),
-            cores_with_replicas: AtomicUsize::new(0),
-            cores_refusing: AtomicUsize::new(0),
+            core_states: CoreStates::default(),
             client_moves: ClientMoves::new(cores.len()),
             run_id,
             executable,
@@ -278,47 +271,15 @@ impl Process {
         self.has_ingress
     }
 
-    /// Whether any core holds back writes or may do so soon.
+    /// Whether any core is in this state.
     #[inline]
-    pub fn any_core_holds_writes(&self) -> bool {
-        self.cores_holding_writes.load(Ordering::Relaxed) > 0
+    pub fn any_core(&self, state: CoreState) -> bool {
+        self.core_states.any(state)
     }
 
-    /// Whether any core could refuse the command of a script that has left its hash tag.
     #[inline]
-    pub fn any_core_stops_scripts(&self) -> bool {
-        self.cores_stopping_scripts.load(Ordering::Relaxed) > 0
-    }
-
-    pub fn count_stopping_core(&self, stops: bool) {
-        count(&self.cores_stopping_scripts, stops)
-    }
-
-    /// Counts a core that has begun to hold back writes, or no longer does.
-    pub fn count_holding_core(&self, holds: bool) {
-        count(&self.cores_holding_writes, holds)
-    }
-
-    /// Whether the state of any core with slots forbids some commands.
-    #[inline]
-    pub fn any_core_refuses(&self) -> bool {
-        self.cores_refusing.load(Ordering::Relaxed) > 0
-    }
-
-    /// Whether any core has replicas. Its siblings may hear that on the bus only after the replica is in sync.
-    #[inline]
-    pub fn any_core_has_replicas(&self) -> bool {
-        self.cores_with_replicas.load(Ordering::Relaxed) > 0
-    }
-
-    /// Counts a core that has got its first replica, or has lost its last.
-    pub fn count_core_with_replicas(&self, has_replicas: bool) {
-        count(&self.cores_with_replicas, has_replicas)
-    }
-
-    /// Counts a core that has begun to refuse commands, or no longer does.
-    pub fn count_refusing_core(&self, refuses: bool) {
-        count(&self.cores_refusing, refuses)
+    pub fn core_states(&self) -> &CoreStates {
+        &self.core_states
     }
 
     /// The ID by which other processes recognise that the cores belong to one process.
@@ -385,14 +346,6 @@ impl Process {
         // SAFETY: takes no pointers; the main thread waits for this signal, and all others block it.
         unsafe { libc::kill(libc::getpid(), WAKE_MAIN_SIGNAL) };
     }
-}
-
-fn count(counter: &AtomicUsize, is_added: bool) {
-    if is_added {
-        counter.fetch_add(1, Ordering::Relaxed)
-    } else {
-        counter.fetch_sub(1, Ordering::Relaxed)
-    };
 }
 
 /// Returns 64 random bits from the kernel.

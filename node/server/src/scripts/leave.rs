@@ -90,7 +90,7 @@ fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
         (state.running.take(), state.frozen_us.take(), state.reserved_slot.take(), state.request_writes);
     let mut delays_since = None;
     let outcome = loop {
-        let (outcome, process) = (core.begin_cross_core(true), core.env.process());
+        let (outcome, process) = (core.begin_cross_core(), core.env.process());
         if outcome.is_ok() || process.is_stopping() {
             break outcome;
         }

@@ -21,7 +21,7 @@ use crate::scripts::{
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
 
-/// The reply of a script whose core has become a replica under it, and of each command of its transaction.
+/// The reply of a script or a wait whose core has become a replica under it, and of each command of its transaction.
 pub const DEMOTED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
 );

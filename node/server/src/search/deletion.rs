@@ -84,7 +84,7 @@ pub(super) fn drop_later(
     definition: &Definition,
     context: ExecContext,
 ) -> Result<bool, Error> {
-    if core.begin_cross_core(true).is_err() {
+    if core.begin_cross_core().is_err() {
         return Ok(false);
     }
     if let Err(obstacle) = admit(core, command, definition, context) {

@@ -27,6 +27,7 @@ use crate::ingress::cross_core::{replies_wait_for_siblings, whole};
 use crate::ingress::log_order::{follows_earlier, predecessor};
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
+use crate::process::CoreState;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
@@ -54,7 +55,7 @@ pub(in crate::ingress) fn start_pop(
         || admission::process_refuses_commands(core)
         || admission::refuses_commands(core)
         || core.cluster.config().synchronous
-        || core.env.process().any_core_holds_writes()
+        || core.env.process().any_core(CoreState::HoldsWrites)
         || admission::check_owner(core, Demand::request(command, command.flags), false).is_err()
         || here == 0 && core.data.keys().total_in_slot(key_slot(keys[0])) > 0
     {

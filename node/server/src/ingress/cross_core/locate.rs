@@ -23,6 +23,7 @@ use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
 use crate::mesh::sized_message::Parcel;
 use crate::migration;
+use crate::process::CoreState;
 use crate::process::env::Env;
 use crate::route::{self, KeysPresent, OnReplicas, Route, RouteFlags};
 use crate::scripts::outlive_master;
@@ -127,7 +128,7 @@ fn route_key(
 /// Whether a server command counts the keys of all cores while some may be on their way from one to another. It must then
 /// see all cores at one moment.
 pub fn counts_moving_keys(env: &Env, command: CommandRef) -> bool {
-    command.has_rule(table::COUNTS_KEYS) && env.process().any_core_holds_writes()
+    command.has_rule(table::COUNTS_KEYS) && env.process().any_core(CoreState::HoldsWrites)
 }
 
 /// Asks the cores that a command needs whether it may run.
@@ -169,7 +170,7 @@ pub fn admit_across_cores(
     }
     if may_roam(core)
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
-        && (core.env.process().any_core_holds_writes() || core.shared.shutdown.is_requested())
+        && (core.env.process().any_core(CoreState::HoldsWrites) || core.shared.shutdown.is_requested())
     {
         ask_all_cores(core, question, ask)?;
     }

@@ -8,6 +8,7 @@ use crate::client::transaction::Queued;
 use crate::command::Demand;
 use crate::core::Core;
 use crate::mesh::sized_message::Parcel;
+use crate::process::CoreState;
 use crate::route;
 use crate::scripts::Reach;
 
@@ -77,7 +78,8 @@ fn lacks_slots(core: &Core) -> bool {
 
 fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResult {
     let lacks_slots = lacks_slots(core);
-    let (allows_one_slot, may_move) = (allows_one_slot(core), core.env.process().any_core_holds_writes());
+    let (allows_one_slot, may_move) =
+        (allows_one_slot(core), core.env.process().any_core(CoreState::HoldsWrites));
     if !(lacks_slots || allows_one_slot || may_move) {
         return Ok(());
     }
@@ -137,7 +139,7 @@ fn allows_one_slot(core: &Core) -> bool {
     config.synchronous_replication
         && !config.synchronous_replication_cross_slot
         && core.env.process().core_count() > 1
-        && core.env.process().any_core_has_replicas()
+        && core.env.process().any_core(CoreState::HasReplicas)
 }
 
 fn keeps_to_one_slot(core: &mut Core, reach: &Reach) -> bool {

@@ -60,7 +60,7 @@ fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
 /// Adds the `bytes` of one read to `commands`, and parses them: on several cores if they are many.
 pub fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
     let (ranges, mut pieces) = (commands.push(bytes, &router(core)), Vec::new());
-    if !ranges.is_empty() && core.begin_cross_core(true).is_ok() {
+    if !ranges.is_empty() && core.begin_cross_core().is_ok() {
         probe::mark(Mark::ReplicaParsesOnSeveralCores);
         let cores: Cores =
             [core.env.index()].into_iter().chain(core.sibling_cores()).take(ranges.len()).collect();

@@ -203,7 +203,7 @@ impl Acks {
             return (self.synced, self.awaited) = (None, None);
         }
         let is_early = confirms(core) && self.looked.is_some_and(|at| at.elapsed() < FSYNC_POLL);
-        if self.synced == Some(offset) || is_early || core.begin_cross_core(true).is_err() {
+        if self.synced == Some(offset) || is_early || core.begin_cross_core().is_err() {
             return;
         }
         self.looked = Some(Instant::now());

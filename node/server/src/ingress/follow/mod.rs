@@ -30,22 +30,16 @@ use runtime::log::notice;
 
 use crate::core::Core;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
+use crate::scripts::{BUSY_SCRIPT, DEMOTED};
 use crate::{blocking, replication, storage};
 
 /// How long to wait for a core that takes no writes now.
 const RETRY: Duration = Duration::from_millis(10);
 
-const ROLE_CHANGED: Error = Error::new(
-    "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
-);
-
 const NOT_WHOLE: Error = Error::new(
     "ERR REPLICAOF needs a process whose cores are masters and serve all slots. To promote cores that are replicas in a \
      cluster, use CLUSTER FAILOVER",
 );
-
-pub const BUSY: Error =
-    Error::new("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
 
 /// Within a cross-core transaction: follows the server at `address` from now on, or none.
 ///
@@ -60,7 +54,7 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
         None if has_replica && !follows && !serves_all_slots(&core.cluster) => return Err(NOT_WHOLE),
         None if !follows => return Ok(()),
         // Its writes would be in no stream.
-        Some(_) if !follows && is_any_core_busy(core) => return Err(BUSY),
+        Some(_) if !follows && is_any_core_busy(core) => return Err(BUSY_SCRIPT),
         _ => {}
     }
     match &address {
@@ -133,7 +127,7 @@ pub fn connect_at_start(core: &Core) {
 
 /// PSYNC FAILOVER: the master asks this process to take over.
 pub fn take_over(core: &mut Core) -> CommandResult {
-    core.begin_cross_core(true)?;
+    core.begin_cross_core()?;
     let outcome = set_master(core, None);
     core.end_cross_core(true);
     outcome
@@ -144,7 +138,7 @@ pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core)
     loop {
         let mut try_once = |core: &mut Core| {
             core.env.update_clock();
-            core.begin_cross_core(true).ok()?;
+            core.begin_cross_core().ok()?;
             let result = work(core);
             core.end_cross_core(true);
             result
@@ -159,9 +153,9 @@ pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core)
 /// A core that gets a new master ends its clients' waits.
 fn adopt_role(core: &mut Core, is_imported: bool) {
     if is_imported {
-        blocking::end_all_waits(core, &ROLE_CHANGED);
+        blocking::end_all_waits(core, &DEMOTED);
         let waiting: Vec<_> = core.replication.waits().iter().map(|wait| wait.session).collect();
-        waiting.into_iter().for_each(|session| _ = replication::refuse_wait(core, session, ROLE_CHANGED));
+        waiting.into_iter().for_each(|session| _ = replication::refuse_wait(core, session, DEMOTED));
     }
     core.close_gate();
     core.data.set_imported(is_imported);

@@ -127,7 +127,7 @@ async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: impl AsRef<
 }
 
 fn finish_import(core: &mut Core) -> Result<(), String> {
-    core.begin_cross_core(true).map_err(|error| error.to_string())?;
+    core.begin_cross_core().map_err(|error| error.to_string())?;
     let has_errors = core.on_cores(&core.all_cores(), |core| {
         core.loading.end();
         core.aof.finish();

@@ -119,7 +119,7 @@ pub fn submit_pipelines(core: &mut Core) -> bool {
 }
 
 pub(super) fn submit(core: &mut Core) {
-    let outbox = core.ingress.outbox();
+    let outbox = &mut core.ingress.outbox;
     let mut batch = mem::take(&mut outbox.batch);
     outbox.number += 1;
     if core.mesh.has_unsent_messages() {

@@ -112,7 +112,7 @@ pub async fn restore_position(core: &RefCell<Core>) {
     if core.borrow().aof.marks.loaded.is_none() {
         return;
     }
-    while core.borrow_mut().begin_cross_core(true).is_err() {
+    while core.borrow_mut().begin_cross_core().is_err() {
         executor::sleep(Duration::from_millis(1)).await;
     }
     let core = &mut *core.borrow_mut();
