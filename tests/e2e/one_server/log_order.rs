@@ -40,7 +40,15 @@ fn start(more: &[&str]) -> Server {
 
 #[test]
 fn a_replica_gets_a_pipeline_in_order() {
-    let server = start(&[]);
+    check_order_in_stream(start(&[]));
+}
+
+#[test]
+fn synchronous_replication_keeps_that_order_while_the_cores_have_no_replicas() {
+    check_order_in_stream(start(&["--synchronous-replication", "yes"]));
+}
+
+fn check_order_in_stream(server: Server) {
     let mut stream = Stream::open(&server);
     for (round, (ways, reply)) in [(1, "ON"), (7, "ON"), (12, "ON"), (12, "OFF")].into_iter().enumerate() {
         let (mut client, numbers) = (server.client(), round * 1000..round * 1000 + 1000);

@@ -73,7 +73,7 @@ pub fn resume_settled(Core { ingress, clients, held_replies, .. }: &mut Core) {
 #[inline]
 pub(super) fn is_logged(core: &Core) -> bool {
     (core.env.config().persistence.appendonly || core.shared.replication.has_backlog())
-        && !core.cluster.config().synchronous
+        && !(core.cluster.config().synchronous && core.env.process().any_core(CoreState::HasReplicas))
 }
 
 /// The core whose log the next write of `client` must follow.
