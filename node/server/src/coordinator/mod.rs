@@ -121,6 +121,11 @@ impl Coordinator {
         self.locked_at.is_some()
     }
 
+    /// For how long it has had the lock, in nanoseconds.
+    pub fn locked_ns(&self) -> u64 {
+        self.locked_at.map_or(0, |since| since.elapsed_ns())
+    }
+
     /// Whether it has the lock on the whole process.
     #[inline]
     pub fn has_all(&self) -> bool {

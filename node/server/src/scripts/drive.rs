@@ -110,9 +110,11 @@ fn answer_permission(core: &mut Core, call: &Call) -> Option<bool> {
 /// Counts the errors of a completed script, appends its reply, and ends its propagation batch.
 pub fn end_script(core: &mut Core, finished: Finished, reply: &mut Reply) {
     if core.coordinator.has_all() {
-        let Core { telemetry, scripting, .. } = core;
+        let Core { telemetry, scripting, coordinator, .. } = core;
         let running = scripting.running().filter(|running| running.is_cross_core);
-        running.inspect(|running| telemetry.count_locked_script(&running.name, running.started.elapsed_ns()));
+        // One that has left its tag began without the lock.
+        let locked_ns = |running: &RunningScript| running.started.elapsed_ns().min(coordinator.locked_ns());
+        running.inspect(|running| telemetry.count_locked_script(&running.name, locked_ns(running)));
         if let Some(context) = running.map(|running| running.caller.context) {
             crate::ingress::request_confirmations(core, context);
         }
