@@ -37,6 +37,19 @@ fn stall(server: &Server, core: u16, seconds: &str) -> kit::Client {
 }
 
 #[test]
+fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
+    let (master, _replica) = pair();
+    let line = master.client().line("CLIENT LIST TYPE replica").text();
+    let id: u16 = line.split(['=', ' ']).nth(1).unwrap().parse().unwrap();
+    let (sender, busy) = ((id - 1) % 3, id % 3);
+    let (mut writer, mut listener) = (master.client_on(sender), master.client_on(busy));
+    expect(&mut listener, "PSUBSCRIBE other:*", "*[");
+    let (_slow, key) = (stall(&master, busy, "1000"), ["b", "c", "a"][usize::from(sender)]);
+    expect(&mut writer, &format!("SET {key} 1;WAIT 1 0"), ":1");
+    expect(&mut writer, &format!("MULTI;INCR {key};PUBLISH news 1;EXEC"), "*[:2, :0]");
+}
+
+#[test]
 fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
     let (master, _replica) = pair();
     let _others = [0, 1].map(|core| idle_replica(&master, core));

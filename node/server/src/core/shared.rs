@@ -83,6 +83,6 @@ impl Shared {
     pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
         let slot = base::key_slot(channel);
         (0..self.directories.len() as u16)
-            .filter(move |core| self.directories[usize::from(*core)].may_receive(slot))
+            .filter(move |core| self.directories[usize::from(*core)].may_receive(channel, slot))
     }
 }

@@ -13,7 +13,7 @@ use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::core::Core;
 use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled};
-use crate::ingress::fan_out::{plan_of, plan_of_ping, run_on_process};
+use crate::ingress::fan_out::{plan_of_request, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
 use crate::ingress::forward::{Via, forward};
 use crate::ingress::log_order::{follows_earlier, may_write, predecessor};
@@ -200,7 +200,7 @@ pub fn run_request(
         Ok(())
     } else if may_write(client, command) && !follows_earlier(core, client, core.env.index()) {
         Ok(())
-    } else if let Some(plan) = plan_of(&core.env, command, args).or_else(|| plan_of_ping(core, command)) {
+    } else if let Some(plan) = plan_of_request(core, command, args) {
         run_on_process(core, client, command, args, plan)
     } else {
         return Next::RunHere;

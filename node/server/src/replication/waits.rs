@@ -228,6 +228,8 @@ pub(super) fn wait_for_replicas(
     // A write of an ingress client may have come to this core through any other, or with its slot, so it waits for
     // all writes of this core so far.
     let offset = match call.client.is_internal() || call.client.origin() == Origin::Ingress {
+        // It speaks for all cores, so a replica that attaches to this one meanwhile must not count.
+        true if may_block && call.part.is_none() && core.env.process().core_count() > 1 => u64::MAX,
         true => core.replication.offset(),
         false => call.client.write_offset(),
     };
