@@ -209,6 +209,7 @@ impl Cluster {
 
     fn claim_again(&mut self, slots: impl Iterator<Item = Slot>) {
         for slot in slots {
+            self.slots.requests.remove(&slot);
             if self.owner(slot) == Owner::Me && self.slots.not_claimed.remove(slot) {
                 self.save_later(true);
                 self.todo.announce = true;

@@ -59,7 +59,10 @@ impl Cluster {
             }
             ("granted", Ok(to)) => self.add_grant(slots, to, true, now),
             ("dropped", _) => _ = self.forget_offers(&slots),
-            ("kept", _) => self.slots.grants.retain(|grant| !grant.is_of(&slots)),
+            ("kept", _) => {
+                self.slots.grants.retain(|grant| !grant.is_of(&slots));
+                self.slots.requests.retain(|slot, _| !slots.contains(*slot));
+            }
             ("doubted", _) => {
                 for slot in slots.iter() {
                     if self.slots.owner(slot).is_none_or(|owner| self.nodes[owner].is_replica()) {

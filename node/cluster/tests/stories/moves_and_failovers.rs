@@ -276,6 +276,21 @@ fn a_delayed_claim_of_an_earlier_owner_does_not_end_a_move() {
 }
 
 #[test]
+fn the_epochs_of_a_failed_move_do_not_apply_to_the_next_one() {
+    let (mut net, slot) = cluster();
+    net.with(2, |node, _| node.raise_current_epoch(100));
+    net.command(2, "bumpepoch").unwrap();
+    request_and_grant(&mut net, slot, 0, 2);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Kept, slot);
+    let target = net.id(2);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.advance(100);
+    assert!(is_served_by(&net, slot, 2) && has_deleted(&net, 0, slot));
+}
+
+#[test]
 fn the_claim_of_a_target_exceeds_the_epochs_of_both_ends() {
     for greatest in [0, 2] {
         let (mut net, slot) = cluster();

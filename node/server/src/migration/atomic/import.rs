@@ -19,7 +19,7 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
 use crate::migration::atomic::import_replicas::begin_replicating_import;
-use crate::migration::atomic::imports::{Import, Progress};
+use crate::migration::atomic::imports::{Import, Progress, takes_epoch};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
@@ -35,6 +35,8 @@ const UNKNOWN_SOURCE: Error = Error::new("ERR Target node does not know the sour
 const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about current slot ownership");
 
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
+
+const CANNOT_SAVE: Error = Error::new("ERR Target node cannot write its cluster configuration file");
 
 /// How often to check whether a claim is on disk.
 const SAVED_POLL: Duration = Duration::from_micros(500);
@@ -118,6 +120,10 @@ pub fn begin_import(
     slots: SlotSet,
 ) -> CommandResult {
     core.migration.check_import(&core.cluster, source, &slots)?;
+    // Its held packets may still claim these slots. The source would take one for the end of this move, and delete its keys.
+    if core.node.cannot_save() && !takes_epoch(&core.cluster, source) {
+        return Err(CANNOT_SAVE);
+    }
     if client.is_importing() {
         return Err(BUSY);
     }
