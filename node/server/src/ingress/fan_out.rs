@@ -27,11 +27,10 @@ use crate::exec::server_commands::run_call;
 use crate::ingress::forward::{core_of_slot, header_of, send_request};
 use crate::ingress::{answers, count_call, each_slot};
 use crate::mesh::frame::{Kind, Words};
-use crate::process::CoreState;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::pubsub::monitor::notify_monitors;
-use crate::replication::process::has_replica_core;
+use crate::replication::can_wait_alone;
 
 /// How one call of a server command reaches the cores.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,25 +63,21 @@ pub(super) fn plan_of(env: &Env, command: CommandRef, args: &Args<'_>) -> Option
 
 /// The same for a request by itself, outside a transaction.
 #[inline]
-pub(super) fn plan_of_request(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Option<Plan> {
+pub(super) fn plan_of_request(
+    core: &mut Core,
+    client: &Client,
+    command: CommandRef,
+    args: &Args<'_>,
+) -> Option<Plan> {
     match command.run {
         // It is the health check of the whole process, so it also runs on the cores that may be stuck. Its reply is that of the
         // client's core, which comes first, unless another has an error.
         Run::Server(ServerCommand::Ping) if core.mesh.pulses().is_any_late(core.env.now_ms()) => {
             Some(Plan::Parts(ReplyMerge::RandomNonNull(0)))
         }
-        Run::Server(ServerCommand::Wait) if has_all_writes_in_one_stream(core) => None,
+        Run::Server(ServerCommand::Wait) if can_wait_alone(core, client, args) => None,
         _ => plan_of(&core.env, command, args),
     }
-}
-
-/// Whether only replicas of the process can have the writes that a client of this core has made, and their stream has them.
-fn has_all_writes_in_one_stream(core: &mut Core) -> bool {
-    core.propagation.journal().is_on()
-        && !core.env.process().any_core(CoreState::HasReplicas)
-        && core.replication.replicas().len() == 0
-        && !has_replica_core(&core.cluster)
-        && !core.journal_lags()
 }
 
 /// What the `merge` of a row means for one call.

@@ -200,7 +200,7 @@ pub fn run_request(
         Ok(())
     } else if may_write(client, command) && !follows_earlier(core, client, core.env.index()) {
         Ok(())
-    } else if let Some(plan) = plan_of_request(core, command, args) {
+    } else if let Some(plan) = plan_of_request(core, client, command, args) {
         run_on_process(core, client, command, args, plan)
     } else {
         return Next::RunHere;

@@ -4,17 +4,20 @@ use std::iter;
 
 use base::probe::{self, Mark};
 use cluster::Cluster;
-use commands::{Error, Origin};
+use commands::{Args, Error, Origin};
 use resp::{Reply, Segment};
 
 use crate::client::call::Call;
+use crate::client::connection::Client;
 use crate::cluster_node::handlers::finish_set_slot;
 use crate::core::Core;
 use crate::ingress;
+use crate::process::CoreState;
 use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::Replication;
+use crate::replication::process::has_replica_core;
 use crate::replication::replicas::Replicas;
 use crate::replication::role::NO_REPLICAS;
 use crate::storage::Aof;
@@ -212,6 +215,20 @@ impl Replication {
     fn synced_offset(&self, aof: &Aof) -> Option<u64> {
         aof.synced_offset(self.offset())
     }
+}
+
+/// Whether this core can answer the WAIT of an ingress client without its siblings: only the replicas of the process count,
+/// there are enough of them, and their stream has the writes of the client.
+pub fn can_wait_alone(core: &mut Core, client: &Client, args: &Args<'_>) -> bool {
+    let process = &core.replication.process;
+    let has_enough = |wanted| process.with(|shared| shared.stream.replicas.len()) as i64 >= wanted;
+    core.propagation.journal().is_on()
+        && !core.env.process().any_core(CoreState::HasReplicas)
+        && core.replication.replicas().len() == 0
+        && args.integer(1).is_ok_and(has_enough)
+        && !process.has_demotion_since(client.created_ms())
+        && !has_replica_core(&core.cluster)
+        && !core.journal_lags()
 }
 
 /// Replies at once if enough replicas have the client's writes or if it may not block; otherwise blocks the client.
