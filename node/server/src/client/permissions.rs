@@ -96,9 +96,9 @@ impl AccessControl {
         self.kept.as_ref().filter(|kept| kept.id() == id).or_else(|| self.users.by_id(id))
     }
 
-    /// Has the commands to come run with these earlier rules of their user, or ends that.
-    pub fn keep_rules(&mut self, user: Option<Arc<User>>) {
-        self.kept = user;
+    /// Has the commands to come run with these earlier rules of their user, or ends that. Returns those kept so far.
+    pub fn keep_rules(&mut self, user: Option<Arc<User>>) -> Option<Arc<User>> {
+        std::mem::replace(&mut self.kept, user)
     }
 
     /// Whether there are such rules, and they permit a command.

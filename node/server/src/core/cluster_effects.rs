@@ -129,7 +129,7 @@ impl Core {
                 replication::stop_confirming(self);
                 // What a suspended script has written is in no stream, so the offset does not describe the data.
                 let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands()
-                    || self.scripting.may_have_written_unlogged(self.propagation.has_own_targets());
+                    || self.scripting.writes_here();
                 if !self.replication.is_replica() {
                     self.scripting.note_demotion(has_diverged);
                 }

@@ -323,11 +323,9 @@ impl Scripting {
         self.postponed_pause.take()
     }
 
-    /// Whether a script that is suspended on this core alone, or its transaction, may have writes that its batch lacks.
-    /// Unless the core `has_logs`, that lacks all.
-    pub fn may_have_written_unlogged(&self, has_logs: bool) -> bool {
-        let own = self.running().filter(|running| !running.is_cross_core);
-        own.is_some_and(|running| running.is_dirty || self.request_writes && !has_logs)
+    /// Whether a script is suspended on this core alone, and its request writes. Its batch lacks the writes that go to no log.
+    pub fn writes_here(&self) -> bool {
+        self.request_writes && self.running().is_some_and(|running| !running.is_cross_core)
     }
 
     /// Notes that this core has become a replica, and whether a suspended script `has_written` here.

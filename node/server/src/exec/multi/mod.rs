@@ -61,12 +61,15 @@ fn run_queue(
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
         let args = &Args::from_buffers(&words, &queued.args);
-        let mark = client.reply().mark();
+        let (mark, user) = (client.reply().mark(), client.user().id());
         let context = ExecContext { may_block: false, ..context_of(core, client) };
         let outcome = permissions::permit_in_exec(core, client, queued.command, args)
             .and_then(|()| core.call_once(client, queued.command, args, slot, context));
         if let Err(error) = outcome {
             core.telemetry.fail(client.reply_mut(), mark, &error);
+        }
+        if client.user().id() != user {
+            core.access.keep_rules(None);
         }
         if !was_suspended && core.scripting.is_suspended() {
             probe::mark(Mark::ScriptSuspendsExec);
@@ -127,7 +130,7 @@ fn run_rest(core: &mut Core, client: &mut Client, caller: Caller, mut rest: Rema
         db: client.db(),
         ..caller.context
     });
-    core.access.keep_rules(None);
+    rest.user = core.access.keep_rules(None).unwrap_or_else(|| client.user().clone());
     mem::swap(client.reply_mut(), &mut rest.reply);
     if is_complete {
         return Some(rest.failure.unwrap_or(rest.reply));
