@@ -59,7 +59,13 @@ impl Scripting {
         let expects_tag =
             config.ingress_parallel_scripts == ParallelScripts::Tagged && !code.has(Flags::ALLOW_CROSS_SLOT);
         let [keys, argv] = keys_and_argv(args).unwrap_or_default();
-        let is_declared = |source: &Source| matches!(source, Source::Declared(_)) || source.is_message(argv);
+        let is_declared = |source: &Source| match source {
+            Source::Declared(_) => true,
+            // Some clients declare the keys, but have the script read them from ARGV.
+            Source::Element(number) => argv.get(*number as usize - 1).is_some_and(|key| keys.contains(key)),
+            Source::Literal(key) => keys.contains(&&key[..]),
+            _ => source.is_message(argv),
+        };
         match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
             _ if !summary.stays_with_keys || keys.is_empty() && !summary.ends_soon => ScriptKeys::Unknown,
@@ -204,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_needs_no_key_unless_its_receivers_are_counted() {
+    fn a_call_decides_on_the_keys_in_argv_and_on_messages() {
         let mut core = Core::for_test();
         for (body, name, expected) in [
             ("redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Declared),
@@ -214,6 +220,11 @@ mod tests {
             ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
             ("return redis.call('publish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
             ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
+            ("redis.call('incr', ARGV[1]) redis.call('incr', 'a')", "a", ScriptKeys::Declared),
+            ("redis.call('incr', ARGV[1])", "b", ScriptKeys::Unknown),
+            ("redis.call('incr', 'b')", "b", ScriptKeys::Unknown),
+            ("ARGV[1] = 'b' redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
+            ("table.insert(ARGV, 1, 'b') redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
         ] {
             core.scripting.engine.load_script(body.as_bytes(), false).unwrap();
             let words = ["EVAL", body, "1", "a", name].map(str::as_bytes);

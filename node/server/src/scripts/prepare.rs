@@ -172,7 +172,8 @@ pub fn script_of_sha(
     })
 }
 
-/// Within a cross-core transaction: loads a script that EVAL has brought to another core.
+/// Within a cross-core transaction: loads a script that EVAL has brought to another core. All its cores get it, or each would
+/// take the lock for its first call.
 fn fetch_script(core: &mut Core, sha: &[u8]) -> Option<Rc<Script>> {
     let cores = core.coordinator.has_lock().then(|| core.claimed_cores())?;
     let bodies = core.on_cores(&cores, |core| {
@@ -180,7 +181,11 @@ fn fetch_script(core: &mut Core, sha: &[u8]) -> Option<Rc<Script>> {
         Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
     });
     let body = bodies.into_iter().map(Parcel::open).fold(None, Option::or)?;
-    core.scripting.engine.load_script(&body, false).ok()
+    core.on_cores(&cores, |core| {
+        let engine = &mut core.scripting.engine;
+        _ = !engine.is_running() && engine.load_script(&body, false).is_ok()
+    });
+    core.scripting.engine.script_of_sha(sha)
 }
 
 /// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.
