@@ -124,3 +124,15 @@ fn a_queued_command_is_routed_by_the_keys_of_its_database() {
     // Written here, it would hide what the target has under that name.
     expect(&mut source, "MULTI;SELECT 2;SET {b}0 other", "-ASK");
 }
+
+#[test]
+fn flushdb_does_not_cancel_the_save_of_another_database() {
+    for (saved, flushed) in [(1, 0), (0, 1)] {
+        let server = Server::start(4, &["--rdb-key-save-delay", "300000"]);
+        let client = &mut server.client();
+        expect(client, &format!("SELECT {saved};MSET {{a}}1 1 {{a}}2 1;SELECT {flushed};SET b 1"), "+OK");
+        expect(client, "BGSAVE;FLUSHDB", "+OK");
+        wait_until("the save has ended", || server.process.log().contains("Background saving terminated"));
+        assert!(!server.process.log().contains("cancelled"), "{}", server.process.log());
+    }
+}

@@ -122,6 +122,7 @@ impl Core {
                 || self.cluster.unsettled_moves().next().is_some());
         self.coordinator.publish(self.env.process(), CoreState::StopsScripts, stops);
         self.coordinator.publish(self.env.process(), CoreState::HasReplicas, self.cluster.has_replicas());
+        self.coordinator.publish(self.env.process(), CoreState::HasDatabases, self.data.keys().span() > 1);
     }
 
     /// Continues eviction, and holds back writes while siblings are behind with their messages.

@@ -15,14 +15,16 @@ pub enum CoreState {
     Refuses,
     /// It has replicas. Its siblings may hear that on the bus only after the replica is in sync.
     HasReplicas,
+    /// It may have keys outside database 0.
+    HasDatabases,
 }
 
 /// The states in which one core is counted.
-pub type Counted = [bool; 4];
+pub type Counted = [bool; 5];
 
 /// The number of cores in each state.
 #[derive(Default)]
-pub struct CoreStates([AtomicIsize; 4]);
+pub struct CoreStates([AtomicIsize; 5]);
 
 impl CoreStates {
     /// Whether any core is in this state.

@@ -12,7 +12,7 @@
 //! - `logging`: the settings of the log.
 //! - `supervisor`, `reload`: messages to systemd, and its request to read files again.
 //! - `session`: how cores refer to one another's clients. `client_moves`: what they know of those that change cores.
-//! - `core_states`: whether any core holds back writes, refuses commands or has replicas.
+//! - `core_states`: whether any core is in a state that its siblings must know of.
 
 mod client_moves;
 mod core_states;

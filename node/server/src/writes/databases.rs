@@ -7,6 +7,7 @@ use store::{DbIndex, Keyspace};
 
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
+use crate::process::CoreState;
 use crate::writes::key_exists;
 use crate::writes::observers::BulkChange;
 
@@ -42,11 +43,13 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
     let keys = core.data.keys();
     let selected = keys.selected();
     let keeps_indexes = selected != 0 && core.data.indexes().names().next().is_some();
+    let process = core.env.process();
+    // To flush all frees the memory at once, but cancels the snapshots, which are those of all cores.
+    let leaves_nothing = keys.len() == keys.sum(Keyspace::len)
+        && (process.core_count() == 1 || selected == 0 && !process.any_core(CoreState::HasDatabases));
     match change {
         DatabaseChange::FlushAll => flush_all(core),
-        DatabaseChange::FlushSelected if keys.len() == keys.sum(Keyspace::len) && !keeps_indexes => {
-            flush_all(core)
-        }
+        DatabaseChange::FlushSelected if leaves_nothing && !keeps_indexes => flush_all(core),
         DatabaseChange::FlushSelected => {
             tell_observers(core, |db| db == selected);
             core.data.flush_selected();
