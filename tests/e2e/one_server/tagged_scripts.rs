@@ -84,6 +84,49 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
     }
 }
 
+/// A server on which an endless script holds the first two cores, with a client of the third.
+fn beside_endless_script(before: impl FnOnce(&Server)) -> (Server, [Client; 2]) {
+    let server =
+        Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10", "--save", "3600 1"]].concat());
+    let [mut caller, mut other] = [0, 2].map(|core| server.client_on(core));
+    before(&server);
+    send(&mut caller, "EVAL \"while true do redis.call('GET', KEYS[1]) end\" 2 b c");
+    wait_until("the script is slow", || other.line("GET b").text().starts_with("BUSY"));
+    (server, [caller, other])
+}
+
+#[test]
+fn a_script_that_leaves_its_tag_before_its_first_write_does_not_wait_for_an_endless_one() {
+    let (_server, [_caller, mut other]) = beside_endless_script(|_| ());
+    expect(&mut other, "EVAL \"return redis.call('INCR', ARGV[1] .. 'built')\" 1 {d}n {a}", "-BUSY");
+    expect(&mut other, "EXISTS {a}built", ":0");
+}
+
+#[test]
+fn a_blocked_client_that_waits_for_an_endless_script_holds_up_no_other() {
+    let mut workers = Vec::new();
+    let (_server, [_caller, mut other]) = beside_endless_script(|server| {
+        for (count, command) in [("1", "BLMOVE {d}from a LEFT LEFT 0"), ("2", "BLPOP {d}jobs 0")] {
+            workers.push(server.client_on(2));
+            send(workers.last_mut().unwrap(), command);
+            wait_until("it waits", || server.client().info("blocked_clients") == count);
+        }
+    });
+    expect(&mut other, "LPUSH {d}from x;LPUSH {d}jobs y", ":1");
+    assert_eq!(next(&mut workers[1]), "*[{d}jobs, y]");
+    expect(&mut other, "SCRIPT KILL", "+OK");
+    assert_eq!(next(&mut workers[0]), "x");
+}
+
+#[test]
+fn shutdown_nosave_ends_a_shutdown_that_waits_for_an_endless_script() {
+    let (server, [mut caller, mut other]) = beside_endless_script(|_| ());
+    server.process.terminate();
+    wait_until("the shutdown has begun", || server.process.log().contains("scheduling shutdown"));
+    send(&mut other, "SHUTDOWN NOSAVE");
+    assert_eq!([other.read(), caller.read()], [None, None]);
+}
+
 #[test]
 fn a_pipeline_gets_no_busy_from_its_own_script() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "1"]].concat());

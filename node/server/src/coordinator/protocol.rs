@@ -170,7 +170,9 @@ impl Core {
         while !self.coordinator.in_transaction() && blocking::serve_local_waiters(self) {
             let cores = if needs_all { CoreSet::ALL } else { cores_of_waiter(self) };
             if self.begin_on(Some(&cores)).is_err() {
-                return;
+                // The end of the suspended script brings it back. The clients behind it need not wait for that.
+                self.blocked.take_due().into_iter().for_each(|session| self.blocked.postpone(session));
+                continue;
             }
             // Its keys are not where this core expects them.
             needs_all = !finish(self, true) && cores == cores_of_waiter(self);

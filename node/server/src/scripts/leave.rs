@@ -79,11 +79,12 @@ fn leave_slot(core: &mut Core) -> CommandResult {
 
 /// Waits as if no script were running. The script takes its engine along, and the core gets another.
 ///
-/// The event loop stands still meanwhile. For a shutdown, the script gives up with BUSY, which suspends it until its next try.
+/// The event loop stands still meanwhile, so a script that has not written does not wait for a suspended one, and gets BUSY.
+/// For a shutdown, any other gives up with BUSY too, which suspends it until its next try.
 /// The first try lasts as long as the shutdown allows, because the AOF has only a part of the script.
 fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     core.end_batch();
-    let (now_ms, state) = (core.env.now_ms(), &mut core.scripting);
+    let (now_ms, must_finish, state) = (core.env.now_ms(), core.scripting.must_finish(), &mut core.scripting);
     let successor = state.successor.take().unwrap_or_else(|| state.engine.successor());
     let engine = mem::replace(&mut state.engine, successor);
     let script =
@@ -91,7 +92,7 @@ fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     let mut delays_since = None;
     let outcome = loop {
         let (outcome, process) = (core.begin_cross_core(), core.env.process());
-        if outcome.is_ok() || process.is_stopping() {
+        if outcome.is_ok() || process.is_stopping() || !must_finish {
             break outcome;
         }
         if let Some(patience) = core.shared.shutdown.patience(core.env.config()) {

@@ -89,10 +89,14 @@ impl Shutdown {
         Some(Duration::from_secs(if is_urgent { 0 } else { config.general.shutdown_timeout.into() }))
     }
 
-    /// Requests a shutdown. If one is in progress, it continues unchanged. Returns its number.
+    /// Requests a shutdown. If one is in progress, it continues unchanged, unless SHUTDOWN NOSAVE replaces it: that is the
+    /// way out if it waits for an endless script. Returns its number.
     pub fn request(&self, request: ShutdownRequest) -> u64 {
         let mut state = self.state();
-        if state.request.is_none() {
+        let replaces = matches!(request, ShutdownRequest::Command(flags) if flags & NOSAVE != 0)
+            && state.request != Some(request)
+            && state.ready < state.cores;
+        if state.request.is_none() || replaces {
             let (attempt, cores) = (state.attempt + 1, state.cores);
             *state = State {
                 attempt,
@@ -344,10 +348,14 @@ mod tests {
     }
 
     #[test]
-    fn a_second_request_does_not_change_the_first() {
-        let shutdown = Shutdown::new(1);
+    fn only_nosave_replaces_an_earlier_request() {
+        let (shutdown, nosave) = (Shutdown::new(1), ShutdownRequest::Command(NOSAVE));
         let attempt = request(&shutdown);
-        shutdown.request(ShutdownRequest::Command(NOSAVE));
+        shutdown.request(ShutdownRequest::Command(NOW));
         assert_eq!(shutdown.requested(), Some((attempt, ShutdownRequest::Terminate)));
+        assert_eq!([nosave; 2].map(|request| shutdown.request(request)), [attempt + 1; 2]);
+        shutdown.report_ready(attempt + 1, true);
+        shutdown.request(ShutdownRequest::Command(NOSAVE | NOW));
+        assert_eq!(shutdown.outcome(), Outcome::Ready);
     }
 }
