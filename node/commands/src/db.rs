@@ -116,6 +116,11 @@ impl<'a> Db<'a> {
         Some(entry)
     }
 
+    /// A key that was looked up before. That has not deleted an expired one on a replica or during a pause.
+    pub(crate) fn again(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+        self.keys.get(key).filter(|entry| !entry.expire_at().is_some_and(|at_ms| self.is_expired(at_ms)))
+    }
+
     /// The key, without counting a hit or miss and without marking it as used.
     pub fn peek(&mut self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.find_live(key).map(EntryMut::into_ref)

@@ -117,14 +117,14 @@ pub(crate) fn sdiffstore(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     Ok(())
 }
 
-/// Looks up every key as a read. Afterwards every existing key is known to be a set that has not expired.
+/// Looks up every key as a read. Afterwards every existing key is known to be a set.
 fn check(ctx: &mut Ctx<'_>, keys: &[&[u8]]) -> CommandResult {
     keys.iter().try_for_each(|key| ctx.db.read::<Set>(key).map(|_| ()))
 }
 
 /// The sets at keys that [`check`] has looked up. `None` for each key that does not exist.
 fn sets<'a>(db: &'a Db<'_>, keys: &[&[u8]]) -> Vec<Option<&'a Set>> {
-    keys.iter().map(|key| db.keys.get(key).and_then(|entry| entry.get())).collect()
+    keys.iter().map(|key| db.again(key).and_then(|entry| entry.get())).collect()
 }
 
 /// Calls `emit` with every member of the intersection, until it returns false.

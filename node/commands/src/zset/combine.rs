@@ -11,9 +11,9 @@ use store::types::{Set, Zset, zset};
 use super::reply_members;
 use crate::args::Args;
 use crate::ctx::Ctx;
+use crate::db::Db;
 use crate::effects::CommandResult;
 use crate::error::{Error, NOT_INTEGER, SYNTAX, WRONG_TYPE};
-use crate::slot_keys::SlotKeys;
 
 const NOT_WEIGHT: Error = Error::new("ERR weight value is not a float");
 const LIMIT_NEGATIVE: Error = Error::new("ERR LIMIT can't be negative");
@@ -53,7 +53,7 @@ pub(crate) fn zintercard(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let keys = keys(args, 1, "zintercard")?;
     check_types(ctx, keys)?;
     let options = Options::parse(args, keys.len(), 2 + keys.len(), Operation::Count)?;
-    let inputs = inputs(&ctx.db.keys, keys, &options, Operation::Count);
+    let inputs = inputs(&ctx.db, keys, &options, Operation::Count);
     let (first, others) = inputs.split_first().expect("there is at least one key");
     let shared = |member: Item<'_>| others.iter().all(|other| other.source.score(member).is_some());
     let mut count = 0;
@@ -69,7 +69,7 @@ fn reply(ctx: &mut Ctx<'_>, args: &Args<'_>, operation: Operation, name: &str) -
     let keys = keys(args, 1, name)?;
     check_types(ctx, keys)?;
     let options = Options::parse(args, keys.len(), 2 + keys.len(), operation)?;
-    let result = combine(&ctx.db.keys, keys, &options, operation);
+    let result = combine(&ctx.db, keys, &options, operation);
     reply_members(ctx.reply, result.into_iter(), options.with_scores);
     Ok(())
 }
@@ -81,7 +81,7 @@ fn store(ctx: &mut Ctx<'_>, args: &Args<'_>, operation: Operation, name: &'stati
     if options.with_scores {
         return Err(SYNTAX);
     }
-    let result = Zset::of_sorted(&combine(&ctx.db.keys, keys, &options, operation), &ctx.settings.limits);
+    let result = Zset::of_sorted(&combine(&ctx.db, keys, &options, operation), &ctx.settings.limits);
     super::store(ctx, args[1], result, name);
     Ok(())
 }
@@ -259,13 +259,8 @@ struct Input<'a> {
 }
 
 /// The inputs in the order in which they are combined.
-fn inputs<'a>(
-    all: &'a SlotKeys<'_>,
-    keys: &[&[u8]],
-    options: &Options,
-    operation: Operation,
-) -> Vec<Input<'a>> {
-    let source = |key: &[u8]| match all.get(key) {
+fn inputs<'a>(db: &'a Db<'_>, keys: &[&[u8]], options: &Options, operation: Operation) -> Vec<Input<'a>> {
+    let source = |key: &[u8]| match db.again(key) {
         None => Source::Absent,
         Some(entry) => match (entry.get::<Zset>(), entry.get::<Set>()) {
             (Some(zset), _) => Source::Zset(zset),
@@ -286,8 +281,8 @@ fn inputs<'a>(
 type Pairs<'a> = Vec<(Item<'a>, f64)>;
 
 /// The result in the order of a sorted set.
-fn combine<'a>(all: &'a SlotKeys<'_>, keys: &[&[u8]], options: &Options, operation: Operation) -> Pairs<'a> {
-    let inputs = inputs(all, keys, options, operation);
+fn combine<'a>(db: &'a Db<'_>, keys: &[&[u8]], options: &Options, operation: Operation) -> Pairs<'a> {
+    let inputs = inputs(db, keys, options, operation);
     let mut result = match operation {
         Operation::Union => unite(&inputs, options.aggregate),
         Operation::Intersection | Operation::Count => intersect(&inputs, options.aggregate),
