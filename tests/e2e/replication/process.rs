@@ -141,3 +141,37 @@ fn a_replica_repeats_and_stores_commands_on_the_keys_of_several_cores() {
     replica.crash_and_restart(&[]);
     assert_eq!(replica.client().line("DEBUG DIGEST"), client.line("DEBUG DIGEST"));
 }
+
+#[test]
+fn reads_on_a_replica_leave_its_link_alone_and_see_no_expired_key() {
+    let (master, replica) = pair();
+    let (mut writer, mut reader) = (master.client(), replica.client());
+    expect(&mut writer, "DEBUG SET-ACTIVE-EXPIRE 0;SADD a x y;MULTI;SADD b x;PEXPIRE b 1;EXEC", "*[:1, :1]");
+    expect(&mut writer, "PFADD c one two;WAIT 1 0", ":1");
+    wait_until("the key has expired", || reader.line("EXISTS b") == Value::Integer(0));
+    for (command, reply) in [
+        ("SINTER a b", "*[]"),
+        ("SUNION b", "*[]"),
+        ("SINTERCARD 1 b", ":0"),
+        ("ZDIFF 2 a b", "*[x, y]"),
+        ("ZINTERCARD 2 a b", ":0"),
+        ("PFCOUNT c", ":2"),
+    ] {
+        expect(&mut reader, command, reply);
+    }
+    expect(&mut writer, "SET last 1;WAIT 1 0", ":1");
+    assert_eq!(reader.info("master_replid"), writer.info("master_replid"));
+    assert_eq!(writer.info("sync_full"), "1");
+}
+
+#[test]
+fn failover_keeps_the_link_to_a_replica_that_is_writing_its_first_aof() {
+    let master = Server::start(2, &["--repl-ping-replica-period", "1"]);
+    let replica =
+        Server::start(1, &["--appendonly", "yes", "--repl-timeout", "3", "--rdb-key-save-delay", "1000000"]);
+    let mut client = master.client();
+    expect(&mut client, "MSET 1 1 2 2 3 3 4 4 5 5 6 6", "+OK");
+    follow(&replica, master.ingress);
+    wait_until("the failover begins", || client.line("FAILOVER") == Value::ok());
+    wait_until("the replica has taken over", || replica.client().info("role") == "master");
+}

@@ -33,7 +33,8 @@ impl Core {
         self.telemetry.count_expired_fields(effects.expired_fields);
         let dirty = effects.dirty;
         self.data.add_dirty(dirty);
-        if dirty > 0 || self.data.effects().databases.is_some() {
+        // PFCOUNT only caches its result, also on a replica.
+        if dirty > 0 && command.has(table::WRITE) || self.data.effects().databases.is_some() {
             self.note_own_write();
         }
         self.notify_key_events(Some(context.session));

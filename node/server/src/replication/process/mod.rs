@@ -272,11 +272,14 @@ impl Shared {
     }
 
     /// Writes a command that serves the stream itself, and returns whether it did. A failover compares offsets, so the
-    /// stream must not grow during one.
+    /// stream hardly grows during one: while it waits, a ping keeps the links up, and asks for the new offset at once.
     pub(super) fn feed_control(&mut self, command: &[u8]) -> bool {
-        let is_wanted = self.source.is_none() && self.failover.is_none() && self.stream.replicas.len() > 0;
+        let keeps_links = matches!(self.failover, Some(Failover::WaitingForSync(_))) && command != GET_ACK;
+        let is_wanted = self.source.is_none()
+            && (self.failover.is_none() || keeps_links)
+            && self.stream.replicas.len() > 0;
         if is_wanted {
-            self.stream.append(Segment::Bytes(command));
+            self.stream.append(Segment::Bytes(if keeps_links { GET_ACK } else { command }));
         }
         is_wanted
     }
