@@ -98,8 +98,9 @@ fn beside_endless_script(before: impl FnOnce(&Server)) -> (Server, [Client; 2]) 
 #[test]
 fn a_script_that_leaves_its_tag_before_its_first_write_does_not_wait_for_an_endless_one() {
     let (_server, [_caller, mut other]) = beside_endless_script(|_| ());
-    expect(&mut other, "EVAL \"return redis.call('INCR', ARGV[1] .. 'built')\" 1 {d}n {a}", "-BUSY");
-    expect(&mut other, "EXISTS {a}built", ":0");
+    let script = "redis.pcall('INCR', ARGV[1] .. 'built') return redis.call('INCR', KEYS[1])";
+    expect(&mut other, &format!("EVAL \"{script}\" 1 {{d}}n {{a}}"), "-BUSY");
+    expect(&mut other, "EXISTS {a}built {d}n", ":0");
 }
 
 #[test]

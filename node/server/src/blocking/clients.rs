@@ -84,8 +84,8 @@ pub struct BlockedClients {
     /// The same for the waits that only a coordinator can serve, and how often these slots have changed.
     awaited: BTreeMap<Slot, usize>,
     awaited_version: usize,
-    /// Cross-core waits that a pause or a migration kept from running again.
-    postponed: Vec<SessionId>,
+    /// Cross-core waits that a pause, a migration or a script kept from running again, with their order.
+    postponed: BTreeMap<SessionId, usize>,
     /// The time of the last serial number.
     last_us: u64,
     core: u16,
@@ -492,12 +492,15 @@ impl BlockedClients {
 
     /// Keeps a cross-core wait until [`BlockedClients::retry_postponed`].
     pub fn postpone(&mut self, session: SessionId) {
-        self.postponed.push(session);
+        let place = self.postponed.len();
+        self.postponed.entry(session).or_insert(place);
     }
 
-    /// Has the postponed waits run again.
+    /// Has the postponed waits run again, in the order in which they were first postponed.
     pub fn retry_postponed(&mut self) {
-        self.due.extend(self.postponed.drain(..).map(|session| (session, None)));
+        let mut postponed = Vec::from_iter(std::mem::take(&mut self.postponed));
+        postponed.sort_by_key(|(_, place)| *place);
+        self.due.extend(postponed.into_iter().map(|(session, _)| (session, None)));
     }
 
     /// Has the cross-core waits run again that have a key in a slot that `is_gone`: they follow it, or fail.

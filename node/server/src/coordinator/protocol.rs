@@ -169,9 +169,11 @@ impl Core {
         let mut needs_all = false;
         while !self.coordinator.in_transaction() && blocking::serve_local_waiters(self) {
             let cores = if needs_all { CoreSet::ALL } else { cores_of_waiter(self) };
+            let Some((session, _)) = self.blocked.next_due() else { return };
             if self.begin_on(Some(&cores)).is_err() {
                 // The end of the suspended script brings it back. The clients behind it need not wait for that.
-                self.blocked.take_due().into_iter().for_each(|session| self.blocked.postpone(session));
+                self.blocked.take_due_of(session);
+                self.blocked.postpone(session);
                 continue;
             }
             // Its keys are not where this core expects them.

@@ -154,8 +154,8 @@ impl Core {
         }
         if self.scripting.take_end() {
             replication::apply_kept_stream(self);
-            self.serve_blocked();
             self.resume_paused();
+            self.serve_blocked();
         }
         if self.scripting.has_postponed_pause()
             && !self.scripting.is_busy()

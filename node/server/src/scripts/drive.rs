@@ -18,6 +18,10 @@ use crate::scripts::{RunningScript, ScriptKind, Scripting, SuspendedScript, end_
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
 
+/// The same if it needs a core that another script keeps busy.
+const OVERTAKEN: &str =
+    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
+
 const NANOSECONDS_A_MILLISECOND: u64 = 1_000_000;
 
 /// A time limit for a script.
@@ -94,6 +98,11 @@ fn answer_call(core: &mut Core, mut call: Box<Call>) -> Result<Answer, Continuat
     match run_nested(core, &mut call) {
         Ok(()) => Ok(Answer::Replied(call)),
         Err(Obstacle::Later) => Err(Continuation::Retry(Step::Call(call))),
+        // It has not written. If it caught the error, it would go on in the middle of the other script.
+        Err(Obstacle::State(error)) if error.code() == "BUSY" => {
+            core.scripting.running_mut().into_iter().for_each(|running| running.is_killed = true);
+            Ok(Answer::Kill(OVERTAKEN))
+        }
         Err(Obstacle::State(error) | Obstacle::Route(error)) => {
             core.telemetry.count_error(&error);
             Ok(Answer::Refused(call, error.as_str().to_owned()))
