@@ -6,6 +6,7 @@ use std::fs;
 use kit::{Client, Process, Value, copy_folder, run, standalone_peer, wait_until};
 
 use crate::dataset::{digest, fill, server};
+use crate::one_server::{expect, send};
 
 fn manifest(process: &Process) -> String {
     fs::read_to_string(process.aof_folder().join("appendonly.aof.manifest")).unwrap()
@@ -135,4 +136,44 @@ fn clients_wait_for_disks() {
     assert!(client.line("WAITAOF 2 0 0").text().contains("out of range"));
     client.line("CONFIG SET appendonly no");
     assert!(client.line("WAITAOF 1 0 0").text().contains("appendonly is disabled"));
+}
+
+/// A server that has just begun to rewrite 100 keys, which would take it 100 seconds.
+fn rewriting_slowly() -> (Process, Client) {
+    let server = server(&["--appendonly", "yes", "--appendfsync", "no", "--busy-reply-threshold", "10"]);
+    let mut client = server.connect_when_ok();
+    (0..100).for_each(|number| drop(client.line(&format!("SET {number} 1"))));
+    expect(&mut client, "CONFIG SET rdb-key-save-delay 1000000;BGREWRITEAOF", "+Background");
+    (server, client)
+}
+
+#[test]
+fn the_flush_of_an_unfinished_script_does_not_reach_the_files_through_a_rewrite() {
+    let (mut server, mut client) = rewriting_slowly();
+    send(&mut client, "EVAL \"redis.call('FLUSHALL') while true do end\" 0");
+    wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite"));
+    server.kill();
+    server.restart(&[]).unwrap();
+    expect(&mut server.connect_when_ok(), "DBSIZE", ":100");
+}
+
+#[test]
+fn a_flush_that_has_cut_a_rewrite_short_is_synced_with_it() {
+    let (server, mut client) = rewriting_slowly();
+    expect(&mut client, "FLUSHALL", "+OK");
+    wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite finished"));
+    // In a transaction, WAITAOF only looks.
+    expect(&mut client, "PING", "+PONG");
+    expect(&mut client, "MULTI;WAITAOF 1 0 0;EXEC", "*[*[:1, :0]]");
+}
+
+#[test]
+fn debug_loadaof_keeps_the_keys_if_a_checksum_is_wrong() {
+    let server = server(&["--appendonly", "yes"]);
+    let mut client = server.connect_when_ok();
+    expect(&mut client, "SET key precious", "+OK");
+    let path = server.aof_folder().join("appendonly.aof.1.incr.aof");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("precious", "previous")).unwrap();
+    expect(&mut client, "DEBUG LOADAOF", "-ERR");
+    expect(&mut client, "GET key", "precious");
 }

@@ -93,7 +93,10 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
     let protected = core.env.config().security.enable_protected_configs;
     let protected_allowed = call.client.is_allowed(protected);
-    let context = SetContext { protected_allowed, loading: core.loading.is_loading() };
+    let context = SetContext {
+        protected_allowed,
+        loading: core.loading.is_loading() || core.env.process().is_starting(),
+    };
     let process = core.env.process().clone();
     let mut new_password = false;
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {

@@ -68,6 +68,8 @@ struct Active {
     snapshot: Box<dyn SnapshotOps>,
     on_flush: OnFlush,
     cancelled: bool,
+    /// A flush has ended it early.
+    is_short: bool,
 }
 
 /// All snapshots in progress on a core.
@@ -84,7 +86,7 @@ impl Snapshots {
     pub fn begin(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
         self.last_id += 1;
         let id = SnapshotId(self.last_id);
-        self.active.push(Active { id, snapshot, on_flush, cancelled: false });
+        self.active.push(Active { id, snapshot, on_flush, cancelled: false, is_short: false });
         id
     }
 
@@ -148,8 +150,19 @@ impl Snapshots {
         for active in &mut self.active {
             probe::mark(Mark::FlushDuringSnapshot);
             active.cancelled |= active.on_flush == OnFlush::Cancel;
+            active.is_short = true;
             active.snapshot.skip_all();
         }
+    }
+
+    /// Whether [`Snapshots::before_flush`] would cancel any.
+    pub fn would_flush_cancel(&self) -> bool {
+        self.active.iter().any(|active| active.on_flush == OnFlush::Cancel)
+    }
+
+    /// Whether a snapshot lacks keys because of a flush, and so is right only together with that.
+    pub fn is_short(&self, id: SnapshotId) -> bool {
+        self.active.iter().any(|active| active.id == id && active.is_short)
     }
 
     /// Call this with an entry that was removed because it expired or was evicted.

@@ -106,6 +106,10 @@ where
 
 /// Works on a snapshot for one time slice, and appends its next bytes to `out`.
 pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull {
+    // The flush may be that of the suspended script, which no log has yet.
+    if core.scripting.is_busy() && core.data.snapshots().is_short(id) {
+        return Pull::Cancelled;
+    }
     let start = Instant::now();
     let Some((image, keys)) = core.data.wanted_snapshot(id) else { return Pull::Cancelled };
     let (chunk, step) = probe::limit((CHUNK, STEP), (128, 32));

@@ -44,9 +44,11 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
     let selected = keys.selected();
     let keeps_indexes = selected != 0 && core.data.indexes().names().next().is_some();
     let process = core.env.process();
-    // To flush all frees the memory at once, but cancels the snapshots, which are those of all cores.
-    let leaves_nothing = keys.len() == keys.sum(Keyspace::len)
-        && (process.core_count() == 1 || selected == 0 && !process.any_core(CoreState::HasDatabases));
+    // To flush all frees the memory at once, but would cancel a save that has the other databases of the siblings.
+    let is_needed = core.data.snapshots().would_flush_cancel()
+        && process.core_count() > 1
+        && (selected != 0 || process.any_core(CoreState::HasDatabases));
+    let leaves_nothing = keys.len() == keys.sum(Keyspace::len) && !is_needed;
     match change {
         DatabaseChange::FlushAll => flush_all(core),
         DatabaseChange::FlushSelected if leaves_nothing && !keeps_indexes => flush_all(core),

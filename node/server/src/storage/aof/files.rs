@@ -61,9 +61,13 @@ impl Folder {
         format!("{}.manifest", self.prefix)
     }
 
+    pub fn manifest_path(&self) -> PathBuf {
+        self.path(&self.manifest_name())
+    }
+
     /// Whether there is a manifest.
     pub fn has_manifest(&self) -> bool {
-        self.path(&self.manifest_name()).exists()
+        self.manifest_path().exists()
     }
 
     /// Creates the folder if it is missing.
@@ -77,7 +81,7 @@ impl Folder {
     /// # Errors
     /// What is wrong with the manifest, in Redis's words. The line concerned was logged.
     pub fn load_manifest(&self) -> Result<Manifest, String> {
-        recovery::read_manifest(&self.path(&self.manifest_name())).map_err(refuse)
+        recovery::read_manifest(&self.manifest_path()).map_err(refuse)
     }
 
     /// Replaces the manifest file atomically.

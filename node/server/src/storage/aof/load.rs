@@ -69,6 +69,9 @@ pub async fn load_aof(core: &RefCell<Core>) -> Result<(), String> {
 /// One sentence for the log: why it could not be loaded. An AOF without a base file cannot be loaded yet; then the
 /// keys stay.
 pub fn reload_aof(core: &mut Core) -> Result<(), String> {
+    if core.loading.is_loading() {
+        return Err("The append only file cannot be loaded while other data is".into());
+    }
     if core.aof.state() == State::WaitingForBase {
         return Err("The append only file was turned on and has no base yet".into());
     }
@@ -82,6 +85,8 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
     if !core.aof.write() {
         return Err("The append only file cannot be written".into());
     }
+    let (config, manifest) = (core.env.config(), core.aof.folder.manifest_path());
+    recovery::Log::read_alone(config, manifest, None).cut(config).map_err(|refusal| refusal.message)?;
     core.data.before_reload();
     core.alignment.note_reload();
     flush_all(core);

@@ -327,10 +327,15 @@ fn end_rewrite(
     outcome: Result<(), WriteError>,
     temporary: &Path,
 ) -> Option<Vec<std::fs::File>> {
+    let is_short = core.data.snapshots().is_short(id);
     core.data.end_snapshot(id);
     let format = core.aof.rewrites.finish(id)?;
     let mut history = Vec::new();
-    if outcome.is_ok() && core.aof.install_base(&core.env, format, temporary) {
+    // A power failure must not keep a short base file without its flush.
+    if outcome.is_ok()
+        && (!is_short || core.aof.flush().is_ok())
+        && core.aof.install_base(&core.env, format, temporary)
+    {
         core.aof.rewrites.note_success();
         notice!("Background AOF rewrite finished successfully");
         if !core.env.config().persistence.aof_disable_auto_gc {
