@@ -1,11 +1,12 @@
 //! Slot migrations that meet other migrations, flushes, eviction, failovers, and commands on all keys.
 
 use std::collections::BTreeSet;
+use std::fs;
 
 use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
 use crate::nodes::{Implementation, all_agree, ask, attach};
-use crate::one_server::{Server, expect};
+use crate::one_server::{Server, expect, next, send};
 use crate::slot_migration::{migrate, state};
 
 /// The slots of the hash tags `{b}` and `{a}`. The first of two nodes has `b`.
@@ -374,4 +375,68 @@ fn both_processes_sync_their_aofs_before_migrate_replies() {
     let synced =
         [source.ingress, ingress].map(|port| Client::connect(port).line("WAITAOF 1 0 1").to_string());
     assert_eq!(synced, ["*[:1, :0]"; 2]);
+}
+
+#[test]
+fn a_sibling_whose_claim_is_not_saved_yet_has_not_given_up_when_its_connection_closes() {
+    let server = Server::start(2, &["--appendonly", "yes", "--cluster-manual-failover-timeout", "1000"]);
+    let ([mut source, mut clock], [mut target, mut killer]) =
+        ([0, 0].map(|core| server.core(core)), [1, 1].map(|core| server.core(core)));
+    let (id, file) = (
+        target.line("CLUSTER MYID").text(),
+        server.process.folder.join(format!("{}/nodes.conf", server.process.port + 1)),
+    );
+    // A folder in its place keeps the file from being replaced.
+    wait_until("it is blocked", || fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).is_ok());
+    expect(&mut source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {id}"), "+OK");
+    wait_until("the target has claimed", || server.process.log().contains("this node serves the slots now"));
+    send(&mut killer, "CLIENT KILL TYPE normal");
+    send(&mut source, "SET b acknowledged");
+    // The time of the migration passes.
+    clock.line("BLPOP c 1.5");
+    fs::remove_dir(&file).unwrap();
+    assert!(next(&mut source).starts_with("-MOVED"));
+}
+
+#[test]
+fn slot_balance_leaves_a_core_alone_while_migrate_moves_one_of_its_slots() {
+    let server = Server::start(3, &["--appendonly", "yes"]);
+    let ids = [0, 1].map(|core| server.core(core).line("CLUSTER MYID").text());
+    expect(
+        &mut server.core(2),
+        &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 10923 16383 NODE {}", ids[0]),
+        "+OK",
+    );
+    let (mut source, mut target) = (server.core(0), server.core(1));
+    let key = (0..)
+        .map(|number: u32| number.to_string())
+        .find(|key| base::key_slot(key.as_bytes()).index() == 16383)
+        .unwrap();
+    wait_until("the slots have moved", || source.line(&format!("SET {key} moved")).text() == "OK");
+    wait_until("the target knows", || {
+        target.line(&format!("CLUSTER SETSLOT 16383 IMPORTING {}", ids[0])).text() == "OK"
+    });
+    expect(&mut source, &format!("CLUSTER SETSLOT 16383 MIGRATING {}", ids[1]), "+OK");
+    expect(
+        &mut source,
+        &format!("MIGRATE 127.0.0.1 {} {key} 0 10000;CONFIG SET slot-balance auto", server.process.port + 1),
+        "+OK",
+    );
+    wait_until("it wants to give slots to the empty core", || {
+        server.process.log().contains("slot-balance: ")
+    });
+    assert!(server.process.log().contains("slot-balance: failed to move"));
+    expect(&mut server.client(), &format!("GET {key}"), "moved");
+}
+
+#[test]
+fn a_client_that_a_pause_has_kept_from_its_element_gets_it_after_a_handover() {
+    let server = Server::start(2, &[]);
+    let (mut worker, mut client) = (server.client(), server.client());
+    send(&mut worker, "BLPOP b 0");
+    wait_until("it waits", || client.info("blocked_clients") == "1");
+    expect(&mut client, "MULTI;LPUSH b job;CLIENT PAUSE 600000 WRITE;EXEC", "*[:1, +OK]");
+    server.move_slot("b", 0, 1);
+    expect(&mut client, "CLIENT UNPAUSE", "+OK");
+    assert_eq!(next(&mut worker), "*[b, job]");
 }

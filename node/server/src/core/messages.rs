@@ -76,6 +76,7 @@ impl Core {
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.set_log_client_of(serials, &peer, &name)
                 }
+                Message::SlotsClaimed(slot) => self.migration.note_claim(slot),
                 Message::Wait(wait) => blocking::adopt_wait(self, *wait),
                 Message::Search(search) => blocking::continue_search(self, *search),
                 Message::ConfirmWait(session) => blocking::end_unwanted_wait(self, session, core),

@@ -187,7 +187,7 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     put_tables(&mut core.data, tables);
     for (session, wait) in blocked {
         probe::mark(Mark::BlockedClientMovesWithSlot);
-        core.blocked.add(session, wait);
+        core.blocked.add_as_due(session, wait);
         blocking::confirm_wait(core, session);
         blocking::offload_restore(core, session);
     }

@@ -70,6 +70,11 @@ pub struct Migration {
 }
 
 impl Migration {
+    /// Notes that a sibling has claimed a `slot` that this core exports.
+    pub fn note_claim(&mut self, slot: Slot) {
+        self.exports.note_claim(slot);
+    }
+
     /// Whether some writes to `slot` must wait: keys of it are being sent, or its export has paused writes.
     #[inline]
     pub fn holds_writes_in(&self, slot: Slot) -> bool {

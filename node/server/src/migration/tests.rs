@@ -58,7 +58,9 @@ impl Pair {
     fn pause_import(&mut self) -> u32 {
         let link = self.begin_import();
         assert!(self.target.request(link, "CLUSTER SYNCSLOTS SNAPSHOT-EOF").ends_with("REQUEST-PAUSE"));
-        assert!(self.target.request(link, "CLUSTER SYNCSLOTS PAUSED").ends_with("REQUEST-FAILOVER"));
+        let epoch = self.target.cluster.myself().config_epoch.to_string();
+        let request = format!("REQUEST-FAILOVER ${} {epoch}", epoch.len());
+        assert!(self.target.request(link, "CLUSTER SYNCSLOTS PAUSED").ends_with(&request));
         link
     }
 

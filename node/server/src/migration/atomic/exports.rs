@@ -18,6 +18,8 @@ struct Export {
     outbox: Outbox,
     /// Set when the migration must stop.
     error: Option<MigrationError>,
+    /// Its target is a sibling that has claimed the slots.
+    is_claimed: bool,
     /// The second connection of a Redis target, until the task takes it.
     snapshot_channel: Option<PromisedChannel>,
 }
@@ -57,7 +59,7 @@ pub struct Exports {
 impl Exports {
     /// Adds an export.
     pub fn begin(&mut self, name: NodeId, outbox: Outbox) {
-        self.running.push(Export { name, outbox, error: None, snapshot_channel: None });
+        self.running.push(Export { name, outbox, error: None, is_claimed: false, snapshot_channel: None });
     }
 
     /// Removes an export.
@@ -72,6 +74,16 @@ impl Exports {
     /// Whether `slot` is being exported.
     pub fn holds_slot(&self, slot: Slot) -> bool {
         self.running.iter().any(|export| export.outbox.slots.contains(slot))
+    }
+
+    /// Notes that a sibling has claimed `slot`, and with it the others of its export.
+    pub fn note_claim(&mut self, slot: Slot) {
+        self.running.iter_mut().for_each(|export| export.is_claimed |= export.outbox.slots.contains(slot));
+    }
+
+    /// Whether that has happened to an export.
+    pub fn is_claimed(&self, name: NodeId) -> bool {
+        self.running.iter().any(|export| export.name == name && export.is_claimed)
     }
 
     /// The slots of each export.

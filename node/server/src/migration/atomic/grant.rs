@@ -125,7 +125,12 @@ impl Grant<'_> {
             let is_over = match () {
                 () if must_lapse => !self.core.borrow().cluster.is_granted(self.slots[0]),
                 // A sibling announces its claim when that is on disk, however long it takes. If it gives up, it hangs up.
-                () if is_sibling => is_late && link.is_closed().await,
+                // After the claim, `timeout` or CLIENT KILL can do that too.
+                () if is_sibling => {
+                    is_late
+                        && link.is_closed().await
+                        && !self.core.borrow().migration.exports.is_claimed(self.name)
+                }
                 () => is_late,
             };
             if is_over {

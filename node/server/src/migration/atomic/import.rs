@@ -15,6 +15,7 @@ use runtime::log::{notice, warning};
 
 use crate::client::connection::Client;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
@@ -166,8 +167,11 @@ fn claim_import(core: &mut Core, client: &mut Client, source_epoch: Option<u64>)
     let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
     client.end_import();
     migration.imports.hide_keys(data);
-    let from_sibling = core.mesh.core_of(import.source).is_some();
-    store_imported_slots(core, from_sibling);
+    let sibling = core.mesh.core_of(import.source);
+    if let Some((sibling, slot)) = sibling.zip(import.slots.iter().next()) {
+        core.mesh.send(sibling, || Message::SlotsClaimed(slot));
+    }
+    store_imported_slots(core, sibling.is_some());
     let Core { env, cluster, replication, .. } = core;
     replication.end_offer(&import.slots);
     cluster.take_granted_slots(

@@ -20,6 +20,7 @@ use crate::core::message::Message;
 use crate::migration::balance::plan;
 use crate::migration::balance::plan::{CoreLoad, Move};
 use crate::migration::balance::ranges::Map;
+use crate::migration::handlers::check_source;
 use crate::migration::handover::move_slots;
 
 /// How many measurements to wait after a move.
@@ -30,12 +31,13 @@ const COOLDOWN_FAILED: u32 = 60;
 
 /// Measures the load, and moves slots if necessary. Called once a second.
 pub fn balance_slots(core: &mut Core) {
-    let may_move = !core.shutdown.is_in_progress(&core.shared.shutdown);
+    // The loads do not show a running copy yet, so its slots would be chosen again.
+    let may_move = !core.shutdown.is_in_progress(&core.shared.shutdown) && !core.migration.has_exports();
     let Some(Move { to, slots, reason, .. }) = next_move(core, may_move) else { return };
     probe::mark(Mark::BalanceMovesSlots);
     core.close_gate();
     let (count, id) = (slots.len(), core.mesh.node_ids()[to]);
-    match move_slots(core, slots.into_iter().collect(), id) {
+    match check_source(&core.cluster).and_then(|()| move_slots(core, slots.into_iter().collect(), id)) {
         Ok(()) => notice!("slot-balance: {count} slots to core {to} ({id}): {reason}"),
         Err(e) => {
             warning!(

@@ -58,7 +58,7 @@ pub fn migrate_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Fails if this node can give no slots away.
-pub(super) fn check_source(cluster: &Cluster) -> CommandResult {
+pub(in crate::migration) fn check_source(cluster: &Cluster) -> CommandResult {
     if !cluster.myself().is_master() {
         return Err(NOT_A_MASTER);
     }
