@@ -175,3 +175,23 @@ fn failover_keeps_the_link_to_a_replica_that_is_writing_its_first_aof() {
     wait_until("the failover begins", || client.line("FAILOVER") == Value::ok());
     wait_until("the replica has taken over", || replica.client().info("role") == "master");
 }
+
+#[test]
+fn a_write_behind_a_pause_in_its_transaction_logs_the_deletion_of_expired_keys() {
+    let (master, replica) = pair();
+    let mut client = master.client();
+    expect(
+        &mut client,
+        "DEBUG SET-ACTIVE-EXPIRE 0;MULTI;RPUSH a old;SADD b old;PEXPIRE a 1;PEXPIRE b 1;EXEC",
+        "*[",
+    );
+    // This takes that millisecond, and looks at neither key.
+    client.line("BLPOP never 0.01");
+    expect(
+        &mut client,
+        "MULTI;CLIENT PAUSE 1 WRITE;RPUSH a new;SADD c new;SUNIONSTORE c b c;EXEC",
+        "*[+OK, :1, :1, :1]",
+    );
+    expect(&mut client, "WAIT 1 0", ":1");
+    expect(&mut replica.client(), "MULTI;LRANGE a 0 -1;SMEMBERS c;EXEC", "*[*[new], *[new]]");
+}

@@ -65,6 +65,7 @@ pub struct Pause {
     periods: SmallVec<[Period; 4]>,
     /// A bit for each [`Throttle`] that is on.
     throttles: u8,
+    hides_expired_keys: bool,
 }
 
 impl Pause {
@@ -98,6 +99,17 @@ impl Pause {
     #[inline]
     pub fn is_throttled(&self) -> bool {
         self.throttles != 0
+    }
+
+    /// Whether only a pause keeps the core from deleting expired keys.
+    #[inline]
+    pub fn hides_expired_keys(&self) -> bool {
+        self.hides_expired_keys
+    }
+
+    /// Sets that, and returns what it was.
+    pub fn set_hides_expired_keys(&mut self, hides: bool) -> bool {
+        std::mem::replace(&mut self.hides_expired_keys, hides)
     }
 
     /// Whether any pause is in force.

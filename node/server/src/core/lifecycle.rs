@@ -2,6 +2,7 @@
 
 use base::probe::{self, Mark};
 use commands::ExpiredKeys;
+use commands::table::{self, CommandRef};
 use config::Config;
 
 use crate::blocking::unblock::remove_blocked;
@@ -177,8 +178,22 @@ impl Core {
 
     /// Decides again whether expired keys are deleted, which depends on pauses and on the role of the core.
     pub fn update_expired_keys_mode(&mut self) {
-        let keeps = self.data.is_imported() || self.replication.is_replica() || self.pause.is_on();
+        let follows = self.data.is_imported() || self.replication.is_replica();
+        let keeps = follows || self.pause.is_on();
+        self.pause.set_hides_expired_keys(keeps && !follows);
         self.data.set_expired_keys(if keeps { ExpiredKeys::Hide } else { ExpiredKeys::Delete });
+    }
+
+    /// Lets a write delete expired keys in spite of a pause, which has begun in the middle of its request. The logs would
+    /// otherwise apply it to the old values. If this returns true, [`Core::update_expired_keys_mode`] must follow the command.
+    #[inline(always)]
+    pub fn delete_expired_for(&mut self, command: CommandRef) -> bool {
+        let deletes =
+            self.pause.hides_expired_keys() && command.has(table::WRITE) && !self.data.is_replaying();
+        if deletes {
+            self.data.set_expired_keys(ExpiredKeys::Delete);
+        }
+        deletes
     }
 
     /// Removes a closed client and everything that refers to it.

@@ -188,6 +188,7 @@ impl Core {
             self.data.preserve_old_values(command, args, slot, self.env.now_ms());
         }
         self.begin_batch();
+        let ignores_pause = self.delete_expired_for(command);
         if command.group == Group::Generic {
             writes::prepare_other_database(self, command, args, context);
         }
@@ -244,6 +245,9 @@ impl Core {
             if is_ordered {
                 self.aof.order_after_siblings();
             }
+        }
+        if ignores_pause {
+            self.update_expired_keys_mode();
         }
         self.end_batch();
         self.data.select(selected);

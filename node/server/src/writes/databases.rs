@@ -22,9 +22,10 @@ pub fn in_database<R>(core: &mut Core, db: DbIndex, work: impl FnOnce(&mut Core)
 
 /// Runs `work` with another treatment of expired keys.
 pub fn with_expired_keys<R>(core: &mut Core, mode: ExpiredKeys, work: impl FnOnce(&mut Core) -> R) -> R {
-    let own = core.data.set_expired_keys(mode);
+    let (own, for_pause) = (core.data.set_expired_keys(mode), core.pause.set_hides_expired_keys(false));
     let result = work(core);
     core.data.set_expired_keys(own);
+    core.pause.set_hides_expired_keys(for_pause);
     result
 }
 

@@ -122,6 +122,7 @@ fn keys_of_patterns(core: &mut Core, request: Request<'_>, owner: u16) -> Vec<Ve
 fn prepare_keys(core: &mut Core, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
     let (Request { command, context, .. }, index) = (request, core.env.index());
     let own = || (0..keys.len()).filter(|place| owners[*place] == index);
+    let ignores_pause = core.delete_expired_for(command);
     let first = in_database(core, context.db, |core| {
         // A replica needs them to repeat the command, even if they expire before its snapshot gets to them.
         if command.has(table::WRITE) && core.data.snapshots().is_active() {
@@ -129,6 +130,9 @@ fn prepare_keys(core: &mut Core, request: Request<'_>, keys: &[&[u8]], owners: &
         }
         own().filter(|place| key_exists(core, keys[*place])).min()
     });
+    if ignores_pause {
+        core.update_expired_keys_mode();
+    }
     if context.tracks && command.has(table::READONLY) {
         own().for_each(|place| core.tracking.remember(keys[place], context.session));
         core.update_event_recording();
