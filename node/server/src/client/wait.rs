@@ -146,6 +146,11 @@ impl Client {
         self.wait = Wait::Turn;
     }
 
+    #[inline]
+    pub fn awaits_turn(&self) -> bool {
+        self.wait == Wait::Turn
+    }
+
     /// Whether a pause holds it back, or it waits for the replicas of all cores.
     pub fn counts_as_blocked(&self) -> bool {
         self.wait == Wait::Postponed || self.awaits_replicas_of_process()

@@ -269,8 +269,8 @@ impl Core {
     #[inline]
     pub fn has_received_enough(&self, client: &Client) -> bool {
         // These waits end even if the client reads no reply, so a pause in receiving cannot deadlock it.
-        let waits_for_siblings =
-            client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
+        let waits_for_siblings = client.awaits_turn()
+            || client.is_postponed() && (self.pause.is_throttled() || client.has_reply_queue());
         waits_for_siblings && client.input_len() >= POSTPONED_READ_AHEAD_MAX
             || client.is_postponed() && !self.group.role().serves() && client.input_len() >= RELAY_BUFFER
             || client.awaits_relay() && self.clients.is_backed_up(client)

@@ -67,3 +67,15 @@ fn a_change_of_a_watched_key_cancels_the_transaction() {
     core.request(other, "SET a 2");
     assert_eq!([core.request(client, "EXEC"), core.request(client, "GET a")], ["*-1", "$1 2"]);
 }
+
+#[test]
+fn a_client_that_waits_for_its_turn_is_not_read_without_limit() {
+    let mut core = Core::for_test();
+    let index = core.connect();
+    let mut client = core.clients.take_at(index).unwrap();
+    client.await_turn();
+    client.append_input(&b"PING\r\n".repeat(100));
+    assert!(!core.has_received_enough(&client));
+    client.append_input(&b"PING\r\n".repeat(100_000));
+    assert!(core.has_received_enough(&client));
+}

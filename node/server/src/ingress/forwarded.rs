@@ -171,7 +171,9 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         core.telemetry.finish_request(reply.len());
         match core.overtakes_shares(header.command(), header.slot)
             && header.kind == Kind::Run
+            // An invalidation must not overtake the reply that it is about.
             && !header.tracks
+            && core.tracking.prefixes() == 0
             && !core.propagation.is_sharing()
         {
             true => deferred::answer_read(core, header.session, header.reply_seq, reply),

@@ -78,7 +78,9 @@ pub fn choose_path(
         return Some(path);
     }
     // Users, directives, pauses and the cache of scripts change on all cores at once, also for commands that are under way.
-    if command.has(table::ADMIN) || matches!(command.run, Run::Server(ServerCommand::ScriptFlush)) {
+    let changes_all =
+        command.has(table::ADMIN) || matches!(command.run, Run::Server(ServerCommand::ScriptFlush));
+    if changes_all && client.has_reply_queue() {
         return None;
     }
     let is_in_outbox = client.ahead() == core.ingress.outbox.ahead();
