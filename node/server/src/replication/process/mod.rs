@@ -273,8 +273,9 @@ impl Shared {
 
     /// Writes a command that serves the stream itself, and returns whether it did. A failover compares offsets, so the
     /// stream hardly grows during one: while it waits, a ping keeps the links up, and asks for the new offset at once.
+    /// The handover of a group, which has the number 0, announces its offset beforehand, and so gets none.
     pub(super) fn feed_control(&mut self, command: &[u8]) -> bool {
-        let keeps_links = matches!(self.failover, Some(Failover::WaitingForSync(_))) && command != GET_ACK;
+        let keeps_links = matches!(self.failover, Some(Failover::WaitingForSync(1..))) && command != GET_ACK;
         let is_wanted = self.source.is_none()
             && (self.failover.is_none() || keeps_links)
             && self.stream.replicas.len() > 0;
