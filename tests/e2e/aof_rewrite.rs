@@ -177,3 +177,11 @@ fn debug_loadaof_keeps_the_keys_if_a_checksum_is_wrong() {
     expect(&mut client, "DEBUG LOADAOF", "-ERR");
     expect(&mut client, "GET key", "precious");
 }
+
+#[test]
+fn a_flush_ends_a_rewrite_for_which_no_file_gets_it() {
+    let server = server(&["--rdb-key-save-delay", "1000000"]);
+    expect(&mut server.connect_when_ok(), "SET a 1;SET b 1;SET c 1;BGREWRITEAOF;FLUSHALL", "+OK");
+    wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite"));
+    assert!(!server.aof_folder().join("appendonly.aof.manifest").exists());
+}

@@ -7,6 +7,9 @@ use std::process::{Child, Command, Stdio};
 
 use kit::{Client, Process, Value, answers, binary, free_ports, ringmaster, run, wait_until};
 
+use crate::nodes::attach;
+use crate::one_server::{self, expect};
+
 /// A process with an ingress, with room for three cores. With two or three, `b` is a key of the first and `a` is not.
 struct Server {
     process: Process,
@@ -375,4 +378,21 @@ fn a_core_whose_removal_was_interrupted_can_come_back() {
     assert!(!server.resume(&[]).contains("Failed to forget"));
     let id = server.core(1).line("CLUSTER MYID").text();
     assert!(server.core(0).line("CLUSTER NODES").text().contains(&id));
+}
+
+#[test]
+fn the_keys_of_a_replica_that_was_reset_do_not_come_back_from_its_aof() {
+    let master = one_server::Server::start(1, &[]).process;
+    let mut replica = ringmaster(1, &["--appendonly", "yes"]);
+    expect(&mut Client::connect(master.port), "RPUSH list old", ":1");
+    attach(&replica, &master);
+    let mut client = Client::connect(replica.port);
+    wait_until("its AOF has the list", || {
+        client.line("DBSIZE").to_string() == ":1" && client.info("aof_rewrite_in_progress") == "0"
+    });
+    expect(&mut client, "CLUSTER RESET;CLUSTER ADDSLOTSRANGE 0 16383", "+OK");
+    expect(&mut replica.connect_when_ok(), "RPUSH list new", ":1");
+    replica.kill();
+    replica.restart(&[]).unwrap();
+    expect(&mut replica.connect_when_ok(), "LRANGE list 0 -1", "*[new]");
 }

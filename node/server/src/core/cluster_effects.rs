@@ -105,6 +105,8 @@ impl Core {
             }
             Effect::FlushData => {
                 writes::flush_all(self);
+                self.update_recording();
+                self.propagate_unless_internal(&[b"FLUSHALL"], true);
                 self.replication.restart_history(&mut self.clients);
                 self.replication.break_process_history();
             }

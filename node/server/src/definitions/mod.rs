@@ -23,7 +23,7 @@ use merge::Rank;
 use runtime::executor;
 
 use crate::core::Core;
-use crate::replication;
+use crate::{replication, storage};
 
 /// Time between two attempts, while a core is paused, busy or loading.
 const RETRY: Duration = Duration::from_millis(50);
@@ -123,6 +123,10 @@ pub async fn align_at_start(core: &RefCell<Core>) {
         core.alignment.has_begun = true;
         if core.loading.is_loading() {
             core.loading.end();
+            // A sibling that serves already may have changed the directive.
+            if storage::set_aof_enabled(core, core.env.config().persistence.appendonly).is_err() {
+                storage::retry_aof(core);
+            }
             replication::reconnect(core);
         }
         indexes::tend(core);

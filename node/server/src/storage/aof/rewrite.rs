@@ -297,8 +297,8 @@ fn begin_rewrite_files(core: &mut Core) -> Result<(SnapshotId, PathBuf), Error> 
 
 fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     let functions = core.scripting.library_codes().cloned().collect();
-    // A FLUSHALL during the rewrite is in the incremental file, so the snapshot may end early.
-    let on_flush = OnFlush::Truncate;
+    // The snapshot may end early only if a FLUSHALL during the rewrite gets into an incremental file.
+    let on_flush = if core.aof.state() == State::Off { OnFlush::Cancel } else { OnFlush::Truncate };
     match format {
         Format::Rdb => {
             let mut aux = vec![("aof-base", b"1".to_vec())];
