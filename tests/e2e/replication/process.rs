@@ -177,6 +177,25 @@ fn failover_keeps_the_link_to_a_replica_that_is_writing_its_first_aof() {
 }
 
 #[test]
+fn expired_keys_that_a_request_on_several_cores_meets_are_deleted_on_the_replica_too() {
+    let unlogged = "redis.set_repl(redis.REPL_NONE) return redis.call('SUNION', KEYS[1], KEYS[2])";
+    for (db, request, read, reply) in [
+        (0, format!("EVAL \"{unlogged}\" 2 a b;SADD b new"), "SMEMBERS b", "*[new]"),
+        (0, "MULTI;CLIENT PAUSE 1 WRITE;JSON.MSET b $ 1 c $ 2;EXEC".into(), "JSON.GET c", "2"),
+        (1, "MULTI;CLIENT PAUSE 1 WRITE;COPY a b DB 1;EXEC".into(), "SMEMBERS b", "*[new]"),
+    ] {
+        let (master, replica) = pair();
+        let mut client = master.client();
+        expect(&mut client, &format!("DEBUG SET-ACTIVE-EXPIRE 0;SADD a new;SELECT {db}"), "+OK");
+        expect(&mut client, "MULTI;SADD b old;PEXPIRE b 1;EXEC;SELECT 0", "+OK");
+        // This takes that millisecond.
+        client.line("BLPOP never 0.01");
+        expect(&mut client, &format!("{request};WAIT 1 0"), ":1");
+        expect(&mut replica.client(), &format!("SELECT {db};{read}"), reply);
+    }
+}
+
+#[test]
 fn a_write_behind_a_pause_in_its_transaction_logs_the_deletion_of_expired_keys() {
     let (master, replica) = pair();
     let mut client = master.client();

@@ -29,6 +29,16 @@ pub fn with_expired_keys<R>(core: &mut Core, mode: ExpiredKeys, work: impl FnOnc
     result
 }
 
+/// Runs `work`, which looks at keys for `command`; see [`Core::delete_expired_for`].
+pub fn with_expiry_for<R>(core: &mut Core, command: CommandRef, work: impl FnOnce(&mut Core) -> R) -> R {
+    let ignores_pause = core.delete_expired_for(command);
+    let result = work(core);
+    if ignores_pause {
+        core.update_expired_keys_mode();
+    }
+    result
+}
+
 /// Prepares the key that MOVE or COPY may write in another database.
 pub fn prepare_other_database(core: &mut Core, command: CommandRef, args: &Args<'_>, context: ExecContext) {
     let Some((number, key)) = commands::other_database(&command, args) else { return };

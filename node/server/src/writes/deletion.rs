@@ -37,7 +37,10 @@ pub(super) fn key_expired(core: &mut Core, key: &[u8]) {
     data.effects_mut().reset();
     data.effects_mut().expire(key);
     core.notify_key_events(None);
+    // Whatever `redis.set_repl` says, the next write must not find the key in any log.
+    let targets = core.propagation.set_targets(Default::default());
     core.propagate_deletion(&[name, key]);
+    core.propagation.set_targets(targets);
 }
 
 /// Evicts `key` from the selected database.

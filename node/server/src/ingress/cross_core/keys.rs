@@ -24,7 +24,7 @@ use crate::ingress::cross_core::scan::scan_cores;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::route::{self, KeySlots};
-use crate::writes::{in_database, key_exists};
+use crate::writes::{in_database, key_exists, with_expiry_for};
 
 /// From this number of keys on, the cores work in parallel, although their threads must be woken for that.
 const PARALLEL_KEYS_MIN: usize = 256;
@@ -208,7 +208,9 @@ fn run_in_pieces(core: &mut Core, request: Request<'_>, split: Split, owners: &[
                 key_exists(core, item[0]) != (split.condition == Condition::ByOption && has(b"xx"))
             })
         };
-        let failed = core.visit_cores(&cores, |core| in_database(core, request.context.db, fails));
+        let failed = core.visit_cores(&cores, |core| {
+            in_database(core, request.context.db, |core| with_expiry_for(core, request.command, fails))
+        });
         if let Some(place) = failed.iter().position(|fails| *fails) {
             return core.on_core(cores[place], |core| run_piece(core, true)).open();
         }

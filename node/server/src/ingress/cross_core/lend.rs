@@ -25,7 +25,7 @@ use crate::ingress::cross_core::locate::locate;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::route::{CROSS_SLOT, TRY_AGAIN};
-use crate::writes::{in_database, key_exists, prepare_other_database, with_expired_keys};
+use crate::writes::{in_database, key_exists, prepare_other_database, with_expired_keys, with_expiry_for};
 
 /// The slots of a command, each with its owner and the place of its table while that is lent.
 struct Loans(BTreeMap<Slot, (u16, Mutex<SlotTable>)>);
@@ -122,17 +122,13 @@ fn keys_of_patterns(core: &mut Core, request: Request<'_>, owner: u16) -> Vec<Ve
 fn prepare_keys(core: &mut Core, request: Request<'_>, keys: &[&[u8]], owners: &[u16]) -> Option<usize> {
     let (Request { command, context, .. }, index) = (request, core.env.index());
     let own = || (0..keys.len()).filter(|place| owners[*place] == index);
-    let ignores_pause = core.delete_expired_for(command);
     let first = in_database(core, context.db, |core| {
         // A replica needs them to repeat the command, even if they expire before its snapshot gets to them.
         if command.has(table::WRITE) && core.data.snapshots().is_active() {
             own().for_each(|place| core.data.before_key_change(key_slot(keys[place]), keys[place]));
         }
-        own().filter(|place| key_exists(core, keys[*place])).min()
+        with_expiry_for(core, command, |core| own().filter(|place| key_exists(core, keys[*place])).min())
     });
-    if ignores_pause {
-        core.update_expired_keys_mode();
-    }
     if context.tracks && command.has(table::READONLY) {
         own().for_each(|place| core.tracking.remember(keys[place], context.session));
         core.update_event_recording();
@@ -150,7 +146,9 @@ fn run_borrowing(
     let (index, request) =
         (core.env.index(), Request { context: ExecContext { tracks: false, ..request.context }, ..request });
     // Below, an expired key is only hidden, and a replica that repeats the command would find it.
-    prepare_other_database(core, request.command, &Args::new(request.words), request.context);
+    with_expiry_for(core, request.command, |core| {
+        prepare_other_database(core, request.command, &Args::new(request.words), request.context)
+    });
     loans.each(
         |owner| owner != index,
         |slot, table| core.data.keys_mut().borrow_table(slot, std::mem::take(table)),
