@@ -137,7 +137,8 @@ impl Pause {
         self.is_throttled() && flags & MAY_WRITE != 0
             || self.periods.iter().any(|period| match period.scope {
                 PauseScope::Writes => flags & MAY_WRITE != 0,
-                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY) != 0,
+                // A script with the flag `no-writes` has neither of the first two.
+                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY | table::NO_MANDATORY_KEYS) != 0,
                 PauseScope::All => true,
             })
     }
@@ -175,6 +176,18 @@ mod tests {
         assert!(pause.holds(MAY_WRITE) && !pause.holds(0));
         assert!(!pause.take_expired(99) && pause.take_expired(100) && !pause.take_expired(101));
         assert!(!pause.is_on());
+    }
+
+    #[test]
+    fn a_pause_of_keys_holds_scripts_that_only_read() {
+        let mut pause = Pause::default();
+        pause.start(PauseReason::Failover, 100, PauseScope::Keys);
+        let flags_of = |name: &[u8]| table::find(name).unwrap().flags & !MAY_WRITE;
+        assert!(
+            pause.holds(flags_of(b"fcall"))
+                && pause.holds(flags_of(b"eval"))
+                && !pause.holds(flags_of(b"ping"))
+        );
     }
 
     #[test]
