@@ -185,3 +185,19 @@ fn a_flush_ends_a_rewrite_for_which_no_file_gets_it() {
     wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite"));
     assert!(!server.aof_folder().join("appendonly.aof.manifest").exists());
 }
+
+#[test]
+fn cluster_flushslot_is_one_transaction_in_the_log() {
+    let server = server(&["--appendonly", "yes"]);
+    expect(&mut server.connect_when_ok(), "MSET {b}1 1 {b}2 2;CLUSTER FLUSHSLOT 3300", "+OK");
+    let log = fs::read_to_string(server.aof_folder().join("appendonly.aof.1.incr.aof")).unwrap();
+    assert!(log.contains("MULTI") && log.contains("EXEC"), "{log}");
+}
+
+#[test]
+fn debug_loadaof_does_not_empty_a_synchronous_server_without_an_aof() {
+    let server = server(&["--synchronous-replication", "yes"]);
+    let mut client = server.connect_when_ok();
+    expect(&mut client, "SET key 1;DEBUG LOADAOF", "-ERR");
+    expect(&mut client, "GET key", "1");
+}

@@ -260,3 +260,20 @@ fn a_shutdown_is_refused_while_the_log_lacks_acknowledged_writes() {
     client.send(b"SHUTDOWN FORCE\r\n");
     assert_eq!(client.read(), None);
 }
+
+#[test]
+fn a_core_without_changes_takes_writes_again_when_a_failed_save_is_repeated() {
+    let server = Server::start(2, &["--save", "3600 1"]);
+    let (mut client, folder) = (server.client(), &server.process.folder);
+    expect(&mut client, "SAVE", "+OK");
+    // A folder in its place keeps the manifest from being replaced.
+    let manifest = folder.join(format!("{}/dump.rdb.manifest", server.process.port));
+    fs::remove_file(&manifest).and_then(|()| fs::create_dir(&manifest)).unwrap();
+    expect(&mut client, "SET b 1;BGSAVE", "+Background");
+    wait_until("both cores have failed", || {
+        server.process.log().matches("Background saving error").count() >= 2
+    });
+    fs::remove_dir(&manifest).unwrap();
+    expect(&mut client, "CONFIG SET save \"1 1\"", "+OK");
+    wait_until("the second core takes writes", || client.line("SET a 1") == Value::ok());
+}

@@ -34,6 +34,10 @@ pub fn reload(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             () => return Err(BAD_OPTION),
         }
     }
+    // The save would replace the file with the keys that are there so far.
+    if core.loading.is_loading() {
+        return Err(super::LOADING);
+    }
     if !save && core.env.config().ringmaster.synchronous_replication {
         return Err(WOULD_LOSE);
     }

@@ -225,3 +225,11 @@ fn relative_times_of_fields_in_an_aof_count_from_its_load() {
     reload_aof(&mut core).unwrap();
     assert_eq!(core.request(client, "HPERSIST h FIELDS 3 a b c"), "*3 :1 :1 :1");
 }
+
+#[test]
+fn debug_reload_does_not_save_over_the_file_that_is_being_loaded() {
+    let mut core = Core::for_test_with(|config| config.security.enable_debug_command = config::Allowed::Yes);
+    let client = core.connect();
+    core.loading.begin(0, 0);
+    assert!(core.request(client, "DEBUG RELOAD").starts_with("-LOADING"));
+}

@@ -85,7 +85,9 @@ fn delete(core: &mut Core, call: &mut Call<'_>, slots: &SlotSet) -> CommandResul
     if let Some(slot) = slots.iter().find(moves) {
         return Err(route::slot_migrating(slot));
     }
+    core.begin_batch();
     writes::delete_slots(core, slots);
+    core.end_batch();
     core.blocked.all_written();
     call.client.reply_mut().ok();
     Ok(())

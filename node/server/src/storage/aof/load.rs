@@ -75,6 +75,9 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
     if core.aof.state() == State::WaitingForBase {
         return Err("The append only file was turned on and has no base yet".into());
     }
+    if core.aof.state() == State::Off && core.env.config().ringmaster.synchronous_replication {
+        return Err("The append only file is off, so it lacks acknowledged writes".into());
+    }
     if core.aof.needs_rewrite() {
         return Err("The append only file may lack commands after a failed fsync".into());
     }

@@ -161,6 +161,8 @@ impl Saves {
 
     /// Notes a failed background save.
     pub(in crate::storage) fn note_failure(&mut self) {
+        // The next save must not skip this core: only that ends its refusal of writes.
+        self.saved_stamp = 0;
         self.results.last_ok = false;
     }
 }
