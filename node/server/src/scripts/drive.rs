@@ -13,14 +13,10 @@ use crate::core::Core;
 use crate::pubsub;
 use crate::scripts::nested::{run_nested, script_may_run};
 use crate::scripts::running::Continuation;
-use crate::scripts::{RunningScript, ScriptKind, Scripting, SuspendedScript, end_reservation};
+use crate::scripts::{BUSY_TEXT, RunningScript, ScriptKind, Scripting, SuspendedScript, end_reservation};
 
 /// The error raised in a script that is killed.
 const KILLED: &str = "ERR Script killed by user with SCRIPT KILL...";
-
-/// The same if it needs a core that another script keeps busy.
-const OVERTAKEN: &str =
-    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
 
 const NANOSECONDS_A_MILLISECOND: u64 = 1_000_000;
 
@@ -101,7 +97,7 @@ fn answer_call(core: &mut Core, mut call: Box<Call>) -> Result<Answer, Continuat
         // It has not written. If it caught the error, it would go on in the middle of the other script.
         Err(Obstacle::State(error)) if error.code() == "BUSY" => {
             core.scripting.running_mut().into_iter().for_each(|running| running.is_killed = true);
-            Ok(Answer::Kill(OVERTAKEN))
+            Ok(Answer::Kill(BUSY_TEXT))
         }
         Err(Obstacle::State(error) | Obstacle::Route(error)) => {
             core.telemetry.count_error(&error);

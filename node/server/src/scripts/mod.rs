@@ -74,8 +74,10 @@ use crate::telemetry::CommandRun;
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;
 
-pub const BUSY_SCRIPT: Error =
-    Error::new("BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.");
+const BUSY_TEXT: &str =
+    "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.";
+
+pub const BUSY_SCRIPT: Error = Error::new(BUSY_TEXT);
 
 const BUSY_FUNCTION: Error =
     Error::new("BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.");
