@@ -117,7 +117,7 @@ impl<'a> Db<'a> {
     }
 
     /// A key that was looked up before. That has not deleted an expired one on a replica or during a pause.
-    pub(crate) fn again(&self, key: &[u8]) -> Option<EntryRef<'_>> {
+    pub(crate) fn live_entry(&self, key: &[u8]) -> Option<EntryRef<'_>> {
         self.keys.get(key).filter(|entry| !entry.expire_at().is_some_and(|at_ms| self.is_expired(at_ms)))
     }
 

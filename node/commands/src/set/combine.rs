@@ -124,7 +124,7 @@ fn check(ctx: &mut Ctx<'_>, keys: &[&[u8]]) -> CommandResult {
 
 /// The sets at keys that [`check`] has looked up. `None` for each key that does not exist.
 fn sets<'a>(db: &'a Db<'_>, keys: &[&[u8]]) -> Vec<Option<&'a Set>> {
-    keys.iter().map(|key| db.again(key).and_then(|entry| entry.get())).collect()
+    keys.iter().map(|key| db.live_entry(key).and_then(|entry| entry.get())).collect()
 }
 
 /// Calls `emit` with every member of the intersection, until it returns false.

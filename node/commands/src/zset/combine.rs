@@ -260,7 +260,7 @@ struct Input<'a> {
 
 /// The inputs in the order in which they are combined.
 fn inputs<'a>(db: &'a Db<'_>, keys: &[&[u8]], options: &Options, operation: Operation) -> Vec<Input<'a>> {
-    let source = |key: &[u8]| match db.again(key) {
+    let source = |key: &[u8]| match db.live_entry(key) {
         None => Source::Absent,
         Some(entry) => match (entry.get::<Zset>(), entry.get::<Set>()) {
             (Some(zset), _) => Source::Zset(zset),

@@ -19,12 +19,14 @@ pub enum CoreState {
     HasDatabases,
 }
 
+const STATES: usize = CoreState::HasDatabases as usize + 1;
+
 /// The states in which one core is counted.
-pub type Counted = [bool; 5];
+pub type Counted = [bool; STATES];
 
 /// The number of cores in each state.
 #[derive(Default)]
-pub struct CoreStates([AtomicIsize; 5]);
+pub struct CoreStates([AtomicIsize; STATES]);
 
 impl CoreStates {
     /// Whether any core is in this state.

@@ -18,7 +18,7 @@ const PREFIX_MAX: usize = 32;
 /// The numbers of subscriptions on one core. All cores read them.
 pub struct Directory {
     /// Those to channels by their slots, and those to patterns by the text before their first special character.
-    channels: Box<[AtomicU32]>,
+    counts: Box<[AtomicU32]>,
     patterns: AtomicU32,
     /// Those to channels and patterns that clients of the ingress port have.
     of_ingress: AtomicU32,
@@ -27,7 +27,7 @@ pub struct Directory {
 impl Default for Directory {
     fn default() -> Directory {
         Directory {
-            channels: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            counts: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             patterns: AtomicU32::new(0),
             of_ingress: AtomicU32::new(0),
         }
@@ -43,7 +43,7 @@ impl Directory {
             }
             Kind::Channel | Kind::Shard => key_slot(name).index(),
         };
-        &self.channels[hash % COUNTERS]
+        &self.counts[hash % COUNTERS]
     }
 
     pub(super) fn add(&self, kind: Kind, name: &[u8], ingress: bool) {
@@ -65,7 +65,7 @@ impl Directory {
 
     /// Whether a message to `channel`, which has this `slot`, may have a subscriber on this core.
     pub fn may_receive(&self, channel: &[u8], slot: Slot) -> bool {
-        let is_counted = |hash: usize| self.channels[hash % COUNTERS].load(SeqCst) > 0;
+        let is_counted = |hash: usize| self.counts[hash % COUNTERS].load(SeqCst) > 0;
         is_counted(slot.index()) || self.patterns.load(SeqCst) > 0 && prefix_hashes(channel).any(is_counted)
     }
 }

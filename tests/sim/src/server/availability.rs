@@ -50,9 +50,9 @@ pub async fn hang(world: &'static World, step: Step, dice: &mut Dice) -> Option<
 /// Kills or stops a machine that a cluster at rest can do without. All shards must take writes before it is back.
 pub async fn survive(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let (views, machines) = (healed(world).await.ok()?, world.setup.machines);
-    let machine = (0..machines).map(|turn| (step.machine + turn) % machines).find(|machine| {
-        is_dispensable(&views, *machine) && !has_just_lost_replica(world, &views, *machine)
-    })?;
+    let machine = (0..machines)
+        .map(|turn| (step.machine + turn) % machines)
+        .find(|machine| is_dispensable(&views, *machine) && !has_empty_set(world, &views, *machine))?;
     let (process, is_killed) = (world.machines[machine].running()?, dice.chance(40));
     // The manual promises a failover within the node timeout and a second. Slow links and the in-sync sets add to that.
     let (began, limit) = (kernel::now(), world.setup.node_timeout * 2 + Duration::from_secs(3));
@@ -93,9 +93,9 @@ fn is_dispensable(views: &[View], machine: usize) -> bool {
         && lost.all(|master| views.iter().any(|view| view.follows(master) && view.node.machine != machine))
 }
 
-/// Whether a master of the machine has emptied its in-sync set since the `views` were taken. Under load, a replica can miss
-/// a short `synchronous-replication-timeout` at any moment. The file has the new set before any other node hears of it.
-fn has_just_lost_replica(world: &World, views: &[View], machine: usize) -> bool {
+/// Whether a master of the machine has an empty in-sync set, and so no successor. Under load, a replica can miss a short
+/// `synchronous-replication-timeout` at any moment. The file has the new set before any other node hears of it.
+fn has_empty_set(world: &World, views: &[View], machine: usize) -> bool {
     let host = &world.machines[machine];
     views.iter().filter(|view| view.node.machine == machine && !view.myself.slots.is_empty()).any(|view| {
         let paths = [format!("{}/nodes.conf", view.node.port), "nodes.conf".to_owned()];
