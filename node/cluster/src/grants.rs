@@ -19,6 +19,8 @@
 //! The replicas of the source and its `nodes.conf` learn of a grant before the target does. For a successor, and for the
 //! source after a restart, the slots are *in doubt*: it keeps their keys, and claims them when the doubt lapses.
 
+use std::collections::BTreeMap;
+
 use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
@@ -67,6 +69,15 @@ impl Cluster {
     /// Notes that the node `by` has asked this shard for `slots`, and will claim them with an epoch above `floor`.
     pub fn note_request(&mut self, slots: &SlotSet, by: NodeId, floor: u64) {
         self.slots.requests.extend(slots.iter().map(|slot| (slot, (by, floor))));
+    }
+
+    /// The slots of the open requests, by the node that has asked and the epoch that its claim will exceed.
+    pub fn requested_slots(&self) -> BTreeMap<(NodeId, u64), SlotSet> {
+        let mut groups: BTreeMap<_, SlotSet> = BTreeMap::new();
+        for (slot, request) in &self.slots.requests {
+            groups.entry(*request).or_default().insert(*slot);
+        }
+        groups
     }
 
     /// Whether a claim with this `epoch` is older than the request for `slot`. This shard would delete keys for it that nobody

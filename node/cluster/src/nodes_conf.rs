@@ -82,6 +82,7 @@ struct Parsed {
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
+    requests: Vec<(SlotSet, NodeId, u64)>,
 }
 
 impl Cluster {
@@ -155,6 +156,12 @@ impl Cluster {
         for (name, groups) in [("recentImport", self.by_source(imports)), ("offeredSlots", offers)] {
             for (source, slots) in groups {
                 let _ = write!(text, " {name} {source}:{}", slot_list(&slots));
+            }
+        }
+        for ((by, epoch), slots) in self.requested_slots() {
+            let slots: SlotSet = slots.iter().filter(|slot| in_doubt.contains(*slot)).collect();
+            if !slots.is_empty() {
+                let _ = write!(text, " requestedSlots {by}:{epoch}:{}", slot_list(&slots));
             }
         }
         text + &self.in_sync.variables() + "\n"
@@ -270,6 +277,11 @@ impl Parsed {
                 "slotskeptopen" => self.kept_open = read_slot_list(value)?,
                 "recentimport" => self.recent_imports.push(slots_of_node()?),
                 "offeredslots" => self.offers.push(slots_of_node()?),
+                "requestedslots" => {
+                    let (id, rest) = of_node()?;
+                    let (epoch, slots) = rest.split_once(':').ok_or_else(malformed)?;
+                    self.requests.push((read_slot_list(slots)?, id, number(epoch, name)?));
+                }
                 "predecessor" => {
                     let (id, epoch) = of_node()?;
                     self.predecessor = Some((id, number(epoch, name)?));
@@ -395,6 +407,7 @@ impl Parsed {
             let Some(from) = cluster.nodes.find(from) else { continue };
             cluster.slots.offers.extend(slots.iter().map(|slot| (slot, Offer::stored(from, now))));
         }
+        self.requests.iter().for_each(|(slots, by, epoch)| cluster.note_request(slots, *by, *epoch));
         cluster.formation.digest = self.plan;
         cluster.group.whole_in_boot = self.whole_in_boot;
         cluster.group.restarts = self.restarts.wrapping_add(1);

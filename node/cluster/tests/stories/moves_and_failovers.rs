@@ -245,33 +245,72 @@ fn request_and_grant(net: &mut Net, slot: Slot, from: usize, to: usize) -> u64 {
     own
 }
 
+/// A cluster in which a slot has moved from the node `earlier` to node 0, and a packet of that node which still claims it.
+fn with_delayed_claim(earlier: usize) -> (Net, Slot, Vec<u8>) {
+    let (mut net, _) = cluster();
+    let ([slot], giver) = (first_slot(&net, earlier), net.id(earlier));
+    // Nobody hears of this epoch before the slot has moved.
+    net.mute.insert(earlier);
+    net.with(earlier, |node, _| node.raise_current_epoch(100));
+    net.command(earlier, "bumpepoch").unwrap();
+    net.last_sent.clear();
+    while !net.last_sent.contains_key(&earlier) {
+        net.advance(50);
+    }
+    let delayed = net.last_sent[&earlier].to_vec();
+    let epoch = request_and_grant(&mut net, slot, earlier, 0);
+    net.with(0, |node, now| node.take_granted_slots(&[slot], giver, Some(epoch), now));
+    net.mute.clear();
+    net.advance(3000);
+    (net, slot, delayed)
+}
+
 #[test]
 fn a_delayed_claim_of_an_earlier_owner_does_not_end_a_move() {
-    for (earlier, keeper) in [(2, 0), (2, SOURCE_REPLICA), (3, 0), (3, SOURCE_REPLICA)] {
-        let (mut net, _) = cluster();
-        let ([slot], giver) = (first_slot(&net, earlier), net.id(earlier));
-        // Nobody hears of this epoch before the slot has moved.
-        net.mute.insert(earlier);
-        net.with(earlier, |node, _| node.raise_current_epoch(100));
-        net.command(earlier, "bumpepoch").unwrap();
-        net.last_sent.clear();
-        while !net.last_sent.contains_key(&earlier) {
-            net.advance(50);
-        }
-        let delayed = net.last_sent[&earlier].clone();
-        let epoch = request_and_grant(&mut net, slot, earlier, 0);
-        net.with(0, |node, now| node.take_granted_slots(&[slot], giver, Some(epoch), now));
-        net.mute.clear();
-        net.advance(3000);
+    let ends = [(0, false), (0, true), (SOURCE_REPLICA, false), (SOURCE_REPLICA, true)];
+    for (earlier, (keeper, restarts)) in [2, 3].into_iter().flat_map(|earlier| ends.map(|end| (earlier, end)))
+    {
+        let (mut net, slot, delayed) = with_delayed_claim(earlier);
         request_and_grant(&mut net, slot, 0, 2);
         if keeper == SOURCE_REPLICA {
             net.kill(0);
             net.advance(1500);
         }
+        if restarts {
+            net.kill(keeper);
+            net.restart(keeper);
+            net.with(keeper, |node, now| node.log_loaded(true, now));
+            net.advance(300);
+        }
         assert!(net.nodes[keeper].myself().is_master());
         net.deliver(earlier, keeper, &delayed);
         net.advance(20_000);
-        assert!(net.nodes[keeper].serves(slot) && !has_deleted(&net, keeper, slot), "{earlier} to {keeper}");
+        let is_kept = net.nodes[keeper].serves(slot) && !has_deleted(&net, keeper, slot);
+        assert!(is_kept, "{earlier} to {keeper}, which restarts: {restarts}");
+    }
+}
+
+#[test]
+fn a_delayed_claim_does_not_keep_the_successor_of_a_target_from_its_slot() {
+    for wait in [0, 700, 1500, 3000] {
+        let (mut net, slot, delayed) = with_delayed_claim(3);
+        let source = net.id(0);
+        tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
+        let epoch = request_and_grant(&mut net, slot, 0, 2);
+        net.silent.insert(2);
+        net.with(2, |node, now| node.take_granted_slots(&[slot], source, Some(epoch), now));
+        let claim = net.last_sent[&2].clone();
+        net.silent = [0].into();
+        net.deliver(2, 0, &claim);
+        assert!(has_deleted(&net, 0, slot));
+        net.kill(2);
+        net.advance(wait.min(1500));
+        net.silent.clear();
+        net.advance(wait.saturating_sub(1500));
+        net.deliver(3, TARGET_REPLICA, &delayed);
+        net.advance(20_000);
+        let is_kept = net.nodes[TARGET_REPLICA].serves(slot) && !has_deleted(&net, TARGET_REPLICA, slot);
+        assert!(is_kept, "after {wait} ms");
     }
 }
 
@@ -370,7 +409,7 @@ fn stored_offers_and_grants_are_read() {
         "{me} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99\n\
          {source} 127.0.0.1:7001@17001 master - 0 0 1 connected 100-16383\n\
          vars currentEpoch 2 lastVoteEpoch 0 slotsOnceGranted 90-109 offeredSlots {source}:100-101,200-200 \
-         predecessor {source}:2 slotsKeptOpen 300-300\n"
+         predecessor {source}:2 slotsKeptOpen 300-300 requestedSlots {source}:7:5-5\n"
     );
     let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
     assert_eq!(
@@ -380,6 +419,7 @@ fn stored_offers_and_grants_are_read() {
     assert!(node.nodes_conf().contains(" slotsOnceGranted 90-99 "), "it owns only these");
     assert!(node.nodes_conf().contains(&format!(" predecessor {source}:2 ")));
     assert!(node.importing_from(Slot::new(300).unwrap()).is_some());
+    assert!(node.requested_slots()[&(source.parse().unwrap(), 7)].iter().eq(Slot::new(5)));
 }
 
 /// Node 2 is cut off from the bus while a slot goes from node 0 to node 1, and then key by key to node 2.

@@ -41,7 +41,7 @@ impl Replication {
         self.open_offers.retain(|(_, offered)| !slots.iter().any(|slot| offered.contains(slot)));
     }
 
-    /// Tells the replicas whose snapshot begins now which slots are in doubt, and which this master is about to claim.
+    /// Tells the replicas whose snapshot begins now which slots are in doubt or requested, and which this master is about to claim.
     pub(super) fn repeat_move_notes(&mut self, cluster: &Cluster) {
         if cluster.is_failing_over() || cluster.myself().is_replica() {
             return;
@@ -49,6 +49,9 @@ impl Replication {
         let slots: SlotSet = cluster.slots_in_doubt().into_iter().collect();
         if !slots.is_empty() {
             self.feed_note(MoveNote::Doubted, &slots);
+        }
+        for ((by, epoch), slots) in cluster.requested_slots() {
+            self.feed_note(MoveNote::Requested(by, epoch), &slots);
         }
         for (source, slots) in self.open_offers.clone().into_iter().chain(cluster.offered_slots()) {
             self.feed_note(MoveNote::Offered(source), &slots);

@@ -20,7 +20,7 @@ use crate::migration::Migration;
 use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
 use crate::migration::atomic::import_replicas::begin_replicating_import;
-use crate::migration::atomic::imports::{Import, Progress, takes_epoch};
+use crate::migration::atomic::imports::{Import, Progress};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
 use crate::process::env::Env;
@@ -121,8 +121,9 @@ pub fn begin_import(
     slots: SlotSet,
 ) -> CommandResult {
     core.migration.check_import(&core.cluster, source, &slots)?;
-    // Its held packets may still claim these slots. The source would take one for the end of this move, and delete its keys.
-    if core.node.cannot_save() && !takes_epoch(&core.cluster, source) {
+    // Its held packets may still claim these slots. A source that exchanges no epochs would take one for the end of this move,
+    // and delete its keys. Any source would pause the slots for a claim that cannot leave.
+    if core.node.cannot_save() {
         return Err(CANNOT_SAVE);
     }
     if client.is_importing() {

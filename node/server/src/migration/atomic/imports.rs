@@ -25,17 +25,14 @@ pub struct Import {
 impl Import {
     /// Sends `CLUSTER SYNCSLOTS word` on the connection of the `source`, which expects commands, not replies.
     pub fn respond(&self, source: &mut Client, cluster: &Cluster, word: &str) {
-        let epoch = (word == REQUEST && takes_epoch(cluster, self.source))
-            .then(|| cluster.myself().config_epoch.to_string());
+        let is_ringmaster =
+            cluster.find_node(self.source).is_some_and(|node| node.sibling || node.is_ringmaster);
+        // See `grants` in the crate `cluster`. Versions that exchange no epochs ignore it.
+        let epoch = (word == REQUEST && is_ringmaster).then(|| cluster.myself().config_epoch.to_string());
         let words = Vec::from_iter(["CLUSTER", "SYNCSLOTS", word].into_iter().chain(epoch.as_deref()));
         source.reply_mut().array(words.len());
         words.iter().for_each(|word| source.reply_mut().bulk(word.as_bytes()));
     }
-}
-
-/// Whether the node `source` can be told the epoch of its target; see `grants` in the crate `cluster`.
-pub fn takes_epoch(cluster: &Cluster, source: NodeId) -> bool {
-    cluster.find_node(source).is_some_and(|node| node.sibling || node.is_ringmaster)
 }
 
 /// The stages of an import.
