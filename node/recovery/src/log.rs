@@ -16,6 +16,9 @@ use crate::{Home, Role};
 /// Bytes per read.
 const READ_BYTES: usize = 256 * 1024;
 
+/// The content of the mark of an outdated AOF after `appendonly no`. Otherwise it is empty.
+pub const TURNED_OFF: &[u8] = b"appendonly no\n";
+
 /// The AOF of a core. The default is one that does not exist.
 #[derive(Default)]
 pub struct Log {
@@ -39,6 +42,8 @@ pub struct Log {
     pub anchor: Option<Anchor>,
     /// It had stopped getting the writes of its core.
     pub is_outdated: bool,
+    /// That is because the AOFs of all cores were being turned off.
+    pub(crate) was_turned_off: bool,
     /// It can be taken back to a point in time.
     pub has_timestamps: bool,
     /// Complete commands follow the end.
@@ -135,7 +140,9 @@ impl Log {
 
     /// One whose files are not read.
     pub(crate) fn at(manifest: PathBuf) -> Log {
-        Log { is_outdated: manifest.with_extension("outdated").exists(), manifest, ..Log::default() }
+        let mark = manifest.with_extension("outdated");
+        let was_turned_off = std::fs::read(&mark).is_ok_and(|content| content == TURNED_OFF);
+        Log { is_outdated: mark.exists(), was_turned_off, manifest, ..Log::default() }
     }
 
     fn read(config: &Config, manifest: PathBuf, limit: Limit, is_alone: bool) -> Log {

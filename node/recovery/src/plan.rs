@@ -8,6 +8,7 @@
 //! | The end of a rewrite | The new manifest. The siblings had synced all that its base file relies on. | Loads it; leaves the old files |
 //! | A save | Temporary files that no manifest names | Deletes them |
 //! | The end of a save | The new manifest, and files that lack their names | Renames them |
+//! | Turning the AOF off | Logs of which only some are marked as outdated | Marks all, and cuts them to their last common state |
 //! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs. If they are incomplete, to a later save. |
 //! | The same, after REPLICAOF NO ONE | Also the mark of a promotion | Refuses to be a master with the older data |
 //! | An import | [`Operation::Import`] | Imports again |
@@ -106,6 +107,7 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let needed =
         Vec::from_iter(homes.iter().map(|home| !plan.imports && (home.role == Role::Owner || has_no_state)));
     let goes_back = directory.unfinished == Some(Operation::NewAofs);
+    let were_turned_off = homes.iter().any(|home| home.log.was_turned_off);
     let is_between_aofs = |home: &&Home| home.has_previous_aof && !home.has_manifest;
     if let Some(home) = homes.iter().find(is_between_aofs).filter(|_| !goes_back) {
         return Err(refusal::lost_note(&home.files, &homes[0].files));
@@ -118,7 +120,7 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
             history: &log.history,
             node,
             is_needed: needed[core] && !is_restored,
-            is_outdated: log.is_outdated || goes_back && homes[core].has_previous_aof,
+            is_outdated: log.is_outdated || were_turned_off || goes_back && homes[core].has_previous_aof,
         }
     };
     let members = Vec::from_iter((0..homes.len()).map(member));
@@ -136,7 +138,8 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
         });
         let previous = if goes_back { Step::RestorePreviousAof } else { Step::RemovePreviousAof };
         plan.add(core, home.has_previous_aof, previous);
-        plan.add(core, (goes_back || loads_aofs && has_later_save) && home.has_manifest, Step::MarkOutdated);
+        let is_outdated = goes_back || were_turned_off || loads_aofs && has_later_save;
+        plan.add(core, is_outdated && home.has_manifest, Step::MarkOutdated);
         plan.add(core, drops_aofs && home.aof().is_some(), Step::SetAofAside);
     }
     plan.add(0, goes_back, Step::EndGoingBack);
@@ -176,7 +179,8 @@ fn drops_aofs(
     let (homes, appendonly) = (&directory.homes, config.persistence.appendonly);
     let goes_back = directory.unfinished == Some(Operation::NewAofs);
     let with_aof = || homes.iter().filter(|home| home.aof().is_some());
-    let was_off = goes_back || with_aof().all(|home| home.log.is_outdated);
+    let was_off =
+        goes_back || homes.iter().zip(members).all(|(home, it)| it.is_outdated || home.aof().is_none());
     if let Some(home) = with_aof().find(|home| home.is_leaving).filter(|_| was_off || has_later_save) {
         let may_drop = !appendonly || was_off && has_later_save;
         return may_drop.then_some(true).ok_or_else(|| refusal::needed_aof(&home.files, homes.len()));

@@ -59,6 +59,7 @@ const TABLE: &str = "
     aof           | run=1 tx                 | dump=0     | Aof, KeepDump Dump
     aof           | run=1 tx          | run=1 outdated    | Aof, Aof
     aof           | run=1 tx outdated | run=1 outdated    | cut=1 Aof, Aof
+    aof           | run=1 tx          | run=1 off         | cut=1 MarkOutdated Aof, MarkOutdated Aof
     # Unfinished operations
     aof import      | run=1 set         |        | Aof, Nothing
     aof saved=1     | run=1             | dump=1 | ! Core 0: 0/dump.rdb is missing
@@ -110,6 +111,7 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
             "spare" => home.role = Role::Spare,
             "previous" => home.has_previous_aof = true,
             "outdated" => home.log.is_outdated = true,
+            "off" => (home.log.is_outdated, home.log.was_turned_off) = (true, true),
             "parts" => home.parts.push("incr".to_owned()),
             "base" => home.has_manifest = true,
             "base-of" => (home.log.base, home.log.base_core) = (Some("base".into()), Some(number as u16)),

@@ -306,3 +306,20 @@ fn slots_that_had_moved_are_found_without_the_cluster_configuration() {
         pair.process.kill();
     }
 }
+
+#[test]
+fn a_transaction_is_whole_if_only_some_cores_have_turned_their_aof_off() {
+    let mut pair = Pair::with_aof("no");
+    pair.ask("RPUSH a job");
+    assert_eq!(pair.ask("LMOVE a b LEFT RIGHT"), "job");
+    assert_eq!(pair.ask("CONFIG SET appendonly no"), "+OK");
+    pair.process.kill();
+    // The move has run when the first core had turned its AOF off, and the second had not.
+    pair.cut_at(0, "#X:");
+    fs::remove_file(pair.path(1, "appendonlydir/appendonly.aof.outdated")).unwrap();
+    for _ in 0..2 {
+        pair.restart(&[]);
+        assert_eq!([pair.ask("LRANGE a 0 -1"), pair.ask("LLEN b")], ["*[job]", ":0"]);
+        pair.process.kill();
+    }
+}

@@ -5,6 +5,7 @@
 //! before the next command is appended.
 
 use std::fs::{File, OpenOptions};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -127,6 +128,17 @@ impl Folder {
             && let Err(e) = File::create(&mark).and_then(|_| durable::sync_folder_of(&mark))
         {
             warning!("Failed to create {}: {}", mark.display(), reason(&e));
+        }
+    }
+
+    /// Adds to that mark that the AOFs of all cores are being turned off. A stalled core may never get to its own mark.
+    pub fn mark_turned_off(&self) {
+        let mark = self.outdated_mark();
+        let write = |mut file: File| file.write_all(recovery::TURNED_OFF).and_then(|()| file.sync_data());
+        if self.has_manifest()
+            && let Err(e) = File::create(&mark).and_then(write)
+        {
+            warning!("Failed to write {}: {}", mark.display(), reason(&e));
         }
     }
 
