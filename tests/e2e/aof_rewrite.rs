@@ -159,12 +159,16 @@ fn the_flush_of_an_unfinished_script_does_not_reach_the_files_through_a_rewrite(
 
 #[test]
 fn a_flush_that_has_cut_a_rewrite_short_is_synced_with_it() {
-    let (server, mut client) = rewriting_slowly();
-    expect(&mut client, "FLUSHALL", "+OK");
-    wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite finished"));
-    // In a transaction, WAITAOF only looks.
-    expect(&mut client, "PING", "+PONG");
-    expect(&mut client, "MULTI;WAITAOF 1 0 0;EXEC", "*[*[:1, :0]]");
+    let flush_slots =
+        (0..100).map(|key| format!("CLUSTER FLUSHSLOT {}", base::key_slot(key.to_string().as_bytes())));
+    for flush in ["FLUSHALL".to_owned(), Vec::from_iter(flush_slots).join(";")] {
+        let (server, mut client) = rewriting_slowly();
+        expect(&mut client, &flush, "+OK");
+        wait_until("the rewrite has ended", || server.log().contains("Background AOF rewrite finished"));
+        // In a transaction, WAITAOF only looks.
+        expect(&mut client, "PING", "+PONG");
+        expect(&mut client, "MULTI;WAITAOF 1 0 0;EXEC", "*[*[:1, :0]]");
+    }
 }
 
 #[test]

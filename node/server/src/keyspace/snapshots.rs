@@ -68,8 +68,8 @@ struct Active {
     snapshot: Box<dyn SnapshotOps>,
     on_flush: OnFlush,
     cancelled: bool,
-    /// A flush has ended it early.
-    is_short: bool,
+    /// A flush, or the removal of a slot, has taken keys that it had not written.
+    omits_keys: bool,
 }
 
 /// All snapshots in progress on a core.
@@ -86,7 +86,7 @@ impl Snapshots {
     pub fn begin(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
         self.last_id += 1;
         let id = SnapshotId(self.last_id);
-        self.active.push(Active { id, snapshot, on_flush, cancelled: false, is_short: false });
+        self.active.push(Active { id, snapshot, on_flush, cancelled: false, omits_keys: false });
         id
     }
 
@@ -124,7 +124,10 @@ impl Snapshots {
             probe::mark(Mark::SlotLeavesDuringSnapshot);
             match active.on_flush {
                 OnFlush::Cancel => active.snapshot.write_slot(keys, slot),
-                OnFlush::Truncate => active.snapshot.skip_slot(slot),
+                OnFlush::Truncate => {
+                    active.omits_keys |= keys.total_in_slot(slot) > 0;
+                    active.snapshot.skip_slot(slot);
+                }
             }
         }
         self.replies.before_slot_change(keys, Some(slot));
@@ -150,7 +153,7 @@ impl Snapshots {
         for active in &mut self.active {
             probe::mark(Mark::FlushDuringSnapshot);
             active.cancelled |= active.on_flush == OnFlush::Cancel;
-            active.is_short = true;
+            active.omits_keys = true;
             active.snapshot.skip_all();
         }
     }
@@ -160,9 +163,9 @@ impl Snapshots {
         self.active.iter().any(|active| active.on_flush == OnFlush::Cancel)
     }
 
-    /// Whether a snapshot lacks keys because of a flush, and so is right only together with that.
-    pub fn is_short(&self, id: SnapshotId) -> bool {
-        self.active.iter().any(|active| active.id == id && active.is_short)
+    /// Whether a snapshot lacks keys that were flushed or removed with their slot. It is right only together with their deletion.
+    pub fn omits_keys(&self, id: SnapshotId) -> bool {
+        self.active.iter().any(|active| active.id == id && active.omits_keys)
     }
 
     /// Call this with an entry that was removed because it expired or was evicted.

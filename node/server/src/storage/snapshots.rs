@@ -107,7 +107,7 @@ where
 /// Works on a snapshot for one time slice, and appends its next bytes to `out`.
 pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull {
     // The flush may be that of the suspended script, which no log has yet.
-    if core.scripting.is_busy() && core.data.snapshots().is_short(id) {
+    if core.scripting.is_busy() && core.data.snapshots().omits_keys(id) {
         return Pull::Cancelled;
     }
     let start = Instant::now();

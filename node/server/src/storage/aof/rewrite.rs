@@ -109,7 +109,12 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
         // This core has missed that the others were turned off in between.
         (true, _) if core.aof.links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(core),
         (true, _) if !core.aof.folder.is_in(&core.env.folder()) => move_aof(core),
-        (false, State::On | State::WaitingForBase) => stop_aof(core),
+        (false, State::On | State::WaitingForBase) => {
+            stop_aof(core);
+            if core.aof.links.is_some() {
+                core.aof.folder.mark_turned_off();
+            }
+        }
         _ => {}
     }
     Ok(())
@@ -327,13 +332,13 @@ fn end_rewrite(
     outcome: Result<(), WriteError>,
     temporary: &Path,
 ) -> Option<Vec<std::fs::File>> {
-    let is_short = core.data.snapshots().is_short(id);
+    let omits_keys = core.data.snapshots().omits_keys(id);
     core.data.end_snapshot(id);
     let format = core.aof.rewrites.finish(id)?;
     let mut history = Vec::new();
-    // A power failure must not keep a short base file without its flush.
+    // A power failure must not keep such a base file without the deletion of these keys.
     if outcome.is_ok()
-        && (!is_short || core.aof.flush().is_ok())
+        && (!omits_keys || core.aof.flush().is_ok())
         && core.aof.install_base(&core.env, format, temporary)
     {
         core.aof.rewrites.note_success();
