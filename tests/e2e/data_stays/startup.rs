@@ -396,3 +396,26 @@ fn the_keys_of_a_replica_that_was_reset_do_not_come_back_from_its_aof() {
     replica.restart(&[]).unwrap();
     expect(&mut replica.connect_when_ok(), "LRANGE list 0 -1", "*[new]");
 }
+
+#[test]
+fn a_replica_that_was_reset_replaces_its_snapshot() {
+    for reset in ["CLUSTER RESET", "CLUSTER REPLICATE NO ONE"] {
+        let master = one_server::Server::start(1, &[]).process;
+        let mut replica = ringmaster(1, &["--save", "3600 1"]);
+        expect(&mut Client::connect(master.port), "SET key old", "+OK");
+        attach(&replica, &master);
+        let mut client = Client::connect(replica.port);
+        wait_until("it has the key", || client.line("DBSIZE") == Value::Integer(1));
+        wait_until("it has saved it", || client.line("SAVE") == Value::ok());
+        expect(&mut client, reset, "+OK");
+        let dump = replica.folder.join("dump.rdb");
+        wait_until("the file lacks the key", || {
+            !fs::read(&dump).unwrap().windows(4).any(|it| it == b"\x03old")
+        });
+        replica.kill();
+        replica.restart(&[]).unwrap();
+        wait_until("it has loaded no key", || {
+            Client::connect(replica.port).line("DBSIZE") == Value::Integer(0)
+        });
+    }
+}

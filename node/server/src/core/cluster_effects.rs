@@ -105,6 +105,7 @@ impl Core {
             }
             Effect::FlushData => {
                 writes::flush_all(self);
+                self.saves.schedule_after_flush(self.env.config());
                 self.update_recording();
                 self.propagate_unless_internal(&[b"FLUSHALL"], true);
                 self.replication.restart_history(&mut self.clients);

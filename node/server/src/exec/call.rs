@@ -41,9 +41,8 @@ impl Core {
         let effects = self.data.effects_mut();
         if let Some(change) = effects.databases {
             writes::change_databases(self, change);
-            // The RDB file must not restore the flushed keys.
-            if change == DatabaseChange::FlushAll && !self.env.config().persistence.save.is_empty() {
-                self.saves.schedule();
+            if change == DatabaseChange::FlushAll {
+                self.saves.schedule_after_flush(self.env.config());
             }
             return;
         }

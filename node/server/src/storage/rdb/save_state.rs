@@ -89,6 +89,11 @@ impl Saves {
         self.scheduled = true;
     }
 
+    /// Schedules one if there are save points, so that the RDB file does not bring flushed keys back.
+    pub fn schedule_after_flush(&mut self, config: &Config) {
+        self.scheduled |= !config.persistence.save.is_empty();
+    }
+
     /// Whether a background save is scheduled.
     pub fn is_scheduled(&self) -> bool {
         self.scheduled
