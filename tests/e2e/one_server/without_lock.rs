@@ -295,3 +295,16 @@ fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
         expect(&mut client, "WATCH a d;MULTI;DEL d;EXISTS a;EXEC", "*[:1, :0]");
     }
 }
+
+#[test]
+fn a_key_does_not_expire_before_a_queued_transaction_that_keeps_it() {
+    let server = Server::start(2, &["--appendonly", "yes", "--appendfsync", "no"]);
+    let (mut client, mut slow) = (server.client_on(0), server.core(1));
+    expect(&mut client, "MULTI;SET a 1 PX 500;SET b 1 PX 500;EXEC", "*[");
+    // The core stalls at the end of an iteration, so its timers come next.
+    send(&mut slow, "DEBUG AOF-FLUSH-SLEEP 1000000;SET d 1;DEBUG LOG stalls");
+    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+    send(&mut client, "MULTI;PERSIST a;PERSIST b;EXEC");
+    let reply = [(); 4].map(|()| next(&mut client))[3].clone();
+    assert!(["*[:1, :1]", "*[:0, :0]"].contains(&reply.as_str()), "{reply}");
+}

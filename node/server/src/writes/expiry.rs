@@ -49,6 +49,9 @@ pub async fn free(core: &Rc<RefCell<Core>>) {
 /// Runs one slice of expiry and adds its duration to `spent`. Returns the time limit of all slices if another slice is
 /// worthwhile.
 pub fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
+    // A queued transaction runs at the time of its EXEC, when keys that have expired by now may have been alive.
+    let now_ms = clock::unix_ms();
+    core.run_queued_pieces();
     let Core { env, cluster, data, .. } = &*core;
     // A replica leaves deleting expired keys to its master.
     if is_keyspace_frozen(core) || !data.expires_actively() || cluster.myself().is_replica() {
@@ -66,7 +69,7 @@ pub fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
         && let Some(db) = core.data.next_to_sweep()
     {
         let lines = if expired == 0 { EXPIRE_LINES / cores.div_ceil(8).min(4) } else { EXPIRE_LINES };
-        let step = in_database(core, db, |core| expire_selected(core, lines));
+        let step = in_database(core, db, |core| expire_selected(core, lines, now_ms));
         (checked, expired) = (checked + step.checked, expired + step.expired);
         stays = is_worthwhile(step.checked, step.expired);
         core.data.note_swept(db, stays);
@@ -78,8 +81,7 @@ pub fn expire_some(core: &mut Core, spent: &mut Duration) -> Option<Duration> {
 }
 
 /// Runs one step of active expiry in the selected database.
-fn expire_selected(core: &mut Core, lines: usize) -> ExpireSlice {
-    let now_ms = clock::unix_ms();
+fn expire_selected(core: &mut Core, lines: usize, now_ms: u64) -> ExpireSlice {
     let is_lazy = core.env.config().keyspace.lazyfree_lazy_expire;
     let mut found = Vec::new();
     let mut step =
