@@ -227,9 +227,12 @@ fn adopt_status(core: &mut Core) {
     let before = std::mem::replace(&mut core.group.status, lock(&core.shared.group.status).clone());
     core.settle_loaded_aof();
     core.publish_obstacles();
-    for (member, was_in_sync) in before.present {
-        if !core.group.status.present.iter().any(|now| now.0 == member && (now.1 || !was_in_sync)) {
-            core.clients.cut_off_guests(member);
+    for (member, _) in before.present.iter().chain(&core.group.status.present) {
+        // Absent, present or in sync, in this order.
+        let [was, is] = [&before, &core.group.status]
+            .map(|status| status.present.iter().find(|it| it.0 == *member).map(|it| it.1));
+        if is != was {
+            core.clients.set_guests_cut_off(*member, is < was);
         }
     }
     if before.role != core.group.status.role

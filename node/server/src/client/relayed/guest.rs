@@ -10,6 +10,7 @@ use crate::client::Clients;
 use crate::client::activity::Activity;
 use crate::client::connection::{Client, Closing};
 use crate::client::options::{Options, ReplyMode};
+use crate::client::permissions::Login;
 use crate::client::relayed::{Relayed, frame};
 use crate::client::wait::Wait;
 
@@ -100,6 +101,8 @@ impl Client {
         probe::mark(Mark::PopOfLostGuestIsUndone);
         resp::write_command(&mut request, [push, key, element].iter());
         self.append_input(&request);
+        // A worker may be allowed to pop, but not to push.
+        self.login = Login::trusted(self.user().clone());
         (self.options.reply_mode, self.closing) = (ReplyMode::Off, Closing::AfterRequests);
         Some(())
     }
@@ -142,11 +145,13 @@ impl Client {
 }
 
 impl Clients {
-    /// Notes that `member` has stopped answering.
-    pub fn cut_off_guests(&mut self, member: NodeId) {
-        for client in self.table.iter_mut() {
-            if let Some(Relayed::Guest(guest)) = client.relayed.as_deref_mut() {
-                guest.is_cut_off |= guest.member == member;
+    /// Notes that `member` has stopped answering, or answers again.
+    pub fn set_guests_cut_off(&mut self, member: NodeId, is_cut_off: bool) {
+        for client in self.table.iter_mut().filter(|client| is_cut_off || client.closing == Closing::No) {
+            if let Some(Relayed::Guest(guest)) = client.relayed.as_deref_mut()
+                && guest.member == member
+            {
+                guest.is_cut_off = is_cut_off;
             }
         }
     }
