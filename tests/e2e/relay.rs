@@ -187,7 +187,7 @@ fn a_handover_runs_the_requests_that_wait_once() {
 #[test]
 fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
     let (mut master, [silent, mut other]) = group(SYNCHRONOUS);
-    let mut worker = silent.client("SELECT 1");
+    let mut worker = silent.client("ACL SETUSER worker on >word ~* +brpop +select;AUTH worker word;SELECT 1");
     send(&mut worker, "BRPOP a b 0");
     wait_until("it blocks", || master.itself().info("blocked_clients") != "0");
     silent.process.freeze();
@@ -204,4 +204,34 @@ fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
     expect(&mut client, "GET a", "-CLUSTERDOWN");
     assert_eq!(client.read(), None);
     assert!(Client::connect(silent.ingress).line("INFO health").text().contains("health_group_down"));
+}
+
+#[test]
+fn a_worker_gets_jobs_again_when_its_member_is_back() {
+    let (master, [silent, _other]) = group(SYNCHRONOUS);
+    let mut worker = silent.client("PING");
+    send(&mut worker, "BRPOP a 0");
+    wait_until("it blocks", || master.itself().info("blocked_clients") != "0");
+    silent.process.freeze();
+    let mut client = master.client("CONFIG SET synchronous-replication-timeout 2000;SET b 1");
+    master.await_field("group_in_sync_replicas", "1");
+    silent.process.thaw();
+    master.await_field("group_in_sync_replicas", "2");
+    expect(&mut client, "LPUSH a job", ":1");
+    assert_eq!(next(&mut worker), "*[a, job]");
+}
+
+#[test]
+fn a_script_is_not_acknowledged_if_too_few_replicas_are_left_at_its_end() {
+    for key in ["a", "b"] {
+        let (master, [mut lost, _other]) = group(SYNCHRONOUS);
+        let mut client = master.client("CONFIG SET min-replicas-to-write 2 busy-reply-threshold 10");
+        // It ends when the master has dropped that replica.
+        let script = "redis.call('SET', KEYS[1], 1) redis.log(redis.LOG_WARNING, 'has written') \
+            while not redis.call('INFO', 'group'):find('group_in_sync_replicas:1') do end return 1";
+        client.send(&kit::encode(&["EVAL", script, "1", key]));
+        wait_until("it runs", || master.process.log().contains("has written"));
+        lost.process.kill();
+        assert_eq!(client.read(), None, "{key}");
+    }
 }

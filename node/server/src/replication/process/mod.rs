@@ -145,6 +145,7 @@ pub struct ProcessReplication {
     series: AtomicU64,
     /// `u64::MAX` for none.
     clear_until: AtomicU64,
+    too_few_since: AtomicU64,
     /// When a core that had taken writes last became a replica in the cluster; Unix time in ms.
     demotion_ms: AtomicU64,
 }
@@ -167,6 +168,7 @@ impl ProcessReplication {
             backlog_memory: AtomicU64::new(0),
             series: AtomicU64::new(0),
             clear_until: AtomicU64::new(u64::MAX),
+            too_few_since: AtomicU64::new(0),
             demotion_ms: AtomicU64::new(0),
             shared: Mutex::new(Shared {
                 stream,
@@ -197,6 +199,7 @@ impl ProcessReplication {
         let flag =
             |copy: &AtomicBool, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Relaxed));
         set(&self.series, shared.point().map_or(0, |point| point.series));
+        set(&self.too_few_since, shared.too_few_since());
         set(&self.clear_until, shared.clear_until().unwrap_or(u64::MAX));
         let Shared { stream, source, .. } = &*shared;
         let has_replicas = stream.replicas.connections().next().is_some();
@@ -221,6 +224,12 @@ impl ProcessReplication {
     #[inline]
     pub(super) fn clear_until(&self) -> Option<u64> {
         Some(self.clear_until.load(Relaxed)).filter(|end| *end != u64::MAX)
+    }
+
+    /// When the in-sync set became smaller than `min-replicas-to-write`; 0 if it is not.
+    #[inline]
+    pub(super) fn too_few_since(&self) -> u64 {
+        self.too_few_since.load(Relaxed)
     }
 
     pub(super) fn is_link_up(&self) -> bool {

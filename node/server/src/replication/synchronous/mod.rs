@@ -177,7 +177,9 @@ fn advance_confirmation(core: &mut Core) {
         core.cluster.set_cut_off(is_cut_off, now);
         state.when_shut = when_shut(core);
     }
-    if (is_cut_off || has_too_few) && state.required > core.held_replies.passed(Source::Replicas) {
+    let has_waiting = state.required > core.held_replies.passed(Source::Replicas);
+    // A suspended script has been admitted, and its writes are in no round yet.
+    if (is_cut_off || has_too_few) && has_waiting || has_too_few && core.scripting.is_busy() {
         // The marks so far are passed without a confirmation, so later replies need a new round.
         state.rounds.give_up_lease();
         (state.required, core.replication.has_lost_replies) = (0, true);

@@ -29,9 +29,10 @@ pub struct Confirmation {
     /// The replicas that must acknowledge a round; `None` while none can be confirmed.
     awaited: Option<BTreeSet<NodeId>>,
     members: u32,
-    /// The marks of the last round that is confirmed, and of the last whose replies must not leave.
+    /// The mark of the last round that is confirmed.
     confirmed: u64,
-    lost: u64,
+    /// When the set became smaller than `min-replicas-to-write`; 0 if it is not.
+    too_few_since: u64,
     /// No reply may wait any longer.
     is_cut_off: bool,
     silent_until_ms: u64,
@@ -62,10 +63,19 @@ pub struct Unconfirmed {
     batches: VecDeque<Batch>,
     /// The records of the last batch.
     records: u64,
+    /// The last [`Confirmation::too_few_since`] for which it has dropped its replies.
+    too_few_since: u64,
     /// See [`when_shut`].
     when_shut: Option<[u64; 3]>,
     /// On a replica: the tasks that wait in [`Replication::poll_stored`].
     on_stored: Vec<Waker>,
+}
+
+impl Unconfirmed {
+    /// Whether this core may have admitted writes that too few replicas will get.
+    fn has_missed(&self, too_few_since: u64) -> bool {
+        too_few_since != 0 && too_few_since != self.too_few_since
+    }
 }
 
 impl Shared {
@@ -78,6 +88,10 @@ impl Shared {
 
     pub(in crate::replication) fn in_sync_replicas(&self) -> Option<u32> {
         self.confirmation.as_ref().map(|state| state.members)
+    }
+
+    pub(in crate::replication) fn too_few_since(&self) -> u64 {
+        self.confirmation.as_ref().map_or(0, |state| state.too_few_since)
     }
 
     /// The round for a reply that tells of the stream as it is now. It begins one if necessary.
@@ -112,11 +126,13 @@ impl Shared {
         state.confirmed = least.and_then(|offset| state.rounds.confirm(offset)).unwrap_or(state.confirmed);
     }
 
-    /// Whether the replies that wait for `round` may leave; `None` while that is open.
-    fn verdict(&self, round: Option<u64>) -> Option<bool> {
+    /// Whether the first replies that a core holds may leave; `None` while that is open.
+    fn verdict(&self, own: &Unconfirmed) -> Option<bool> {
+        let round = own.batches.front()?.round;
         let Some(state) = &self.confirmation else { return Some(true) };
         match round {
-            Some(round) if round <= state.confirmed.max(state.lost) => Some(round > state.lost),
+            _ if own.has_missed(state.too_few_since) => Some(false),
+            Some(round) if round <= state.confirmed => Some(true),
             _ => state.is_cut_off.then_some(false),
         }
     }
@@ -167,7 +183,7 @@ impl Shared {
             awaited: None,
             members: 0,
             confirmed: 0,
-            lost: 0,
+            too_few_since: 0,
             is_cut_off: false,
             silent_until_ms: last_acked + SILENCE_MS,
         });
@@ -177,12 +193,14 @@ impl Shared {
         let review =
             Review { cluster, replicas, offset, overdue, needs_aof: settings::syncs_every_write(config) };
         let members = joining.review(&review, timeout / 2, now);
-        let before = (state.confirmed, state.lost, state.is_cut_off);
+        let before = (state.confirmed, state.too_few_since, state.is_cut_off);
         let count = members.len() as u32;
-        if count < std::mem::replace(&mut state.members, count).min(config.replication.min_replicas_to_write)
-        {
+        let has_shrunk = count < std::mem::replace(&mut state.members, count);
+        if count >= config.replication.min_replicas_to_write {
+            state.too_few_since = 0;
+        } else if has_shrunk {
             state.rounds.give_up_lease();
-            (state.lost, self.has_new_writes) = (state.rounds.needed(), true);
+            (state.too_few_since, self.has_new_writes) = (now, true);
         }
         cluster.keep_in_sync(members, now);
         allocator::shared(|| {
@@ -202,7 +220,7 @@ impl Shared {
             );
         }
         cluster.set_cut_off(state.is_cut_off, now);
-        before != (state.confirmed, state.lost, state.is_cut_off)
+        before != (state.confirmed, state.too_few_since, state.is_cut_off)
     }
 }
 
@@ -224,9 +242,17 @@ pub fn has_settled_replies(core: &Core) -> bool {
 /// Called once per iteration, after its commands and before its replies are sent.
 #[inline]
 pub(super) fn confirm_replies(core: &mut Core) {
-    let is_on = core.replication.process.clear_until().is_some();
-    if (is_on || !core.replication.unconfirmed.batches.is_empty()) && !ask_for_round(core) {
-        core.replication.unconfirmed.batches.clear();
+    if core.replication.process.clear_until().is_none() && core.replication.unconfirmed.batches.is_empty() {
+        return;
+    }
+    let is_lost = !ask_for_round(core);
+    let too_few_since = core.replication.process.too_few_since();
+    // This includes writes that are not in the stream yet: those of a running script, and those at the gate.
+    if is_lost || core.replication.unconfirmed.has_missed(too_few_since) {
+        core.close_gate();
+        let own = &mut core.replication.unconfirmed;
+        own.batches.clear();
+        own.too_few_since = too_few_since;
         drop_replies(core);
     }
 }
@@ -259,12 +285,12 @@ pub fn ask_for_round(core: &mut Core) -> bool {
             .for_each(|batch| batch.round = Some(shared.needed_round(now)));
         replication.has_process_news |= shared.offset() != offset;
         shared.confirm(now);
-        while let Some(batch) = own.batches.front().filter(|batch| shared.verdict(batch.round) == Some(true))
+        while shared.verdict(own) == Some(true)
+            && let Some(batch) = own.batches.pop_front()
         {
             held_replies.pass(Source::Replicas, batch.mark);
-            own.batches.pop_front();
         }
-        own.batches.front().is_none_or(|batch| shared.verdict(batch.round).is_none())
+        shared.verdict(own).is_none()
     })
 }
 
@@ -272,12 +298,14 @@ impl Replication {
     /// Called before the core sleeps. Returns whether `held` replies can go on, and otherwise has it woken when they can.
     #[inline]
     pub fn has_verdict(&self, held: &HeldReplies) -> bool {
-        let Some(first) = self.unconfirmed.batches.front().filter(|_| !held.is_empty()) else { return false };
+        if self.unconfirmed.batches.is_empty() || held.is_empty() {
+            return false;
+        }
         let is_in_stream = |last: &Batch| last.round.is_none() && !held.waits_for(Source::Stream);
         self.unconfirmed.batches.back().is_some_and(is_in_stream)
             || self.process.with(|shared| {
                 shared.tell_of_next_ack(self.core);
-                shared.verdict(first.round).is_some()
+                shared.verdict(&self.unconfirmed).is_some()
             })
     }
 
