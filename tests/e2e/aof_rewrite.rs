@@ -173,13 +173,35 @@ fn a_flush_that_has_cut_a_rewrite_short_is_synced_with_it() {
 
 #[test]
 fn debug_loadaof_keeps_the_keys_if_a_checksum_is_wrong() {
-    let server = server(&["--appendonly", "yes"]);
+    for file in ["appendonly.aof.1.incr.aof", "appendonly.aof.2.base.rdb"] {
+        let server = server(&["--appendonly", "yes"]);
+        let mut client = server.connect_when_ok();
+        expect(&mut client, "SET key precious", "+OK");
+        if file.ends_with("rdb") {
+            expect(&mut client, "BGREWRITEAOF", "+Background");
+            wait_until("the rewrite has ended", || client.info("aof_rewrite_in_progress") == "0");
+        }
+        let path = server.aof_folder().join(file);
+        let mut bytes = fs::read(&path).unwrap();
+        let at = bytes.windows(8).position(|word| word == b"precious").unwrap();
+        bytes[at + 3] = b'v';
+        fs::write(&path, bytes).unwrap();
+        expect(&mut client, "DEBUG LOADAOF", "-ERR");
+        expect(&mut client, "GET key", "precious");
+    }
+}
+
+#[test]
+fn the_aof_gets_the_deletion_of_a_key_that_has_expired_before_debug_reload() {
+    let mut server = server(&["--appendonly", "yes"]);
     let mut client = server.connect_when_ok();
-    expect(&mut client, "SET key precious", "+OK");
-    let path = server.aof_folder().join("appendonly.aof.1.incr.aof");
-    fs::write(&path, fs::read_to_string(&path).unwrap().replace("precious", "previous")).unwrap();
-    expect(&mut client, "DEBUG LOADAOF", "-ERR");
-    expect(&mut client, "GET key", "precious");
+    expect(&mut client, "DEBUG SET-ACTIVE-EXPIRE 0;RPUSH list old;PEXPIRE list 300;SAVE", "+OK");
+    expect(&mut client, "SET later 1 PX 300", "+OK");
+    wait_until("it has expired", || client.line("EXISTS later") == Value::Integer(0));
+    expect(&mut client, "DEBUG RELOAD NOSAVE;RPUSH list new", ":1");
+    server.kill();
+    server.restart(&[]).unwrap();
+    expect(&mut server.connect_when_ok(), "LRANGE list 0 -1", "*[new]");
 }
 
 #[test]

@@ -89,7 +89,13 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
         return Err("The append only file cannot be written".into());
     }
     let (config, manifest) = (core.env.config(), core.aof.folder.manifest_path());
-    recovery::Log::read_alone(config, manifest, None).cut(config).map_err(|refusal| refusal.message)?;
+    let log = recovery::Log::read_alone(config, manifest, None);
+    log.cut(config).map_err(|refusal| refusal.message)?;
+    if let Some(base) = log.base.filter(|base| base.extension().is_some_and(|end| end == "rdb")) {
+        let is_intact = crate::storage::rdb::load::read_blocking(core, &base).is_ok();
+        core.loading.end();
+        is_intact.then_some(()).ok_or_else(|| format!("The base file {} is damaged", base.display()))?;
+    }
     core.data.before_reload();
     core.alignment.note_reload();
     flush_all(core);

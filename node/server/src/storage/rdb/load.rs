@@ -74,8 +74,10 @@ impl FileLoad {
             Err(e) => return Err(format!("{name}: {}. Exiting.", reason(&e))),
         };
         core.loading.begin(core.env.now_ms(), size);
-        // A replica waits for its master's deletions. So do the replicas of the process after DEBUG RELOAD.
-        let keeps = core.cluster.myself().is_replica() || core.shared.replication.is_used();
+        // A replica waits for its master's deletions. So do the replicas of the process and the AOF after DEBUG RELOAD.
+        let keeps = core.cluster.myself().is_replica()
+            || core.shared.replication.is_used()
+            || core.aof.is_recording();
         let staged = StagedLoad::begin(
             &core.env,
             &core.data,
@@ -140,12 +142,18 @@ pub fn reload_rdb_file(core: &mut Core, present: ExistingKeys) -> Result<(), Str
     loaded
 }
 
-fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
-    let path = rdb_file(&core.env);
-    let mut reading = FileLoad::open(core, &path)?.ok_or(format!("There is no file {}", path.display()))?;
+/// Reads an RDB file without installing its keys, blocking the core. The caller must end the loading.
+pub(in crate::storage) fn read_blocking(core: &mut Core, path: &Path) -> Result<FileLoad, String> {
+    let mut reading = FileLoad::open(core, path)?.ok_or(format!("There is no file {}", path.display()))?;
     while reading.step(core, Duration::MAX)? == Progress::NeedsInput {
         block_on(reading.read())?;
     }
+    Ok(reading)
+}
+
+fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
+    let path = rdb_file(&core.env);
+    let reading = read_blocking(core, &path)?;
     // A save leaves out a slot that a sibling has just taken. If its keys went now, the AOF would never get their deletion.
     let is_leaving = |slot| core.migration.is_exporting(slot) || core.cluster.migrating_to(slot).is_some();
     let is_missing = |slot: &Slot| is_leaving(*slot) && !reading.staged.has_keys_in(*slot);
