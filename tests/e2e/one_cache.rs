@@ -7,8 +7,8 @@ const MIB: u64 = 1 << 20;
 /// A process that may use `megabytes` more than at its start, and a client of its ingress.
 fn cache(cores: u16, policy: &str, megabytes: u64) -> (Process, Client) {
     let port = free_ports(1);
-    let server =
-        ringmaster(cores, &["--bootstrap", "yes", "--save", "", "--ingress-port", &port.to_string()]);
+    let options = ["--bootstrap", "yes", "--save", "", "--enable-debug-command", "yes"];
+    let server = ringmaster(cores, &[&options[..], &["--ingress-port", &port.to_string()]].concat());
     let mut client = Client::connect_when_ok(port);
     let limit = client.info_number::<u64>("used_memory") + megabytes * MIB;
     assert_eq!(client.line(&format!("CONFIG SET maxmemory-policy {policy} maxmemory {limit}")), Value::ok());
@@ -163,4 +163,16 @@ fn slots_that_change_cores_in_a_full_process_evict_nothing() {
         wait_until("the slot has moved", || target.line("EXISTS {b}0") == Value::Integer(1));
     }
     assert_eq!(client.info("evicted_keys"), "0");
+}
+
+#[test]
+fn writes_go_on_while_the_core_with_the_oldest_keys_is_stalled() {
+    let (server, mut client) = cache(2, "volatile-ttl", 10);
+    fill(&mut client, "{a}", 4000, " EX 1000");
+    let (mut first, mut stalled) = (Client::connect(server.port), Client::connect(server.port + 1));
+    stalled.send(&[encode(&["DEBUG", "LOG", "stalls"]), encode(&["DEBUG", "SLEEP", "1000"])].concat());
+    wait_until("it stalls", || server.log().contains("LOG: stalls"));
+    fill(&mut first, "{b}", 20_000, " EX 9000");
+    assert_eq!(first.line("EXISTS {b}19999"), Value::Integer(1));
+    assert!(first.info_number::<u64>("evicted_keys") > 10_000);
 }

@@ -209,6 +209,8 @@ marks! {
     SiblingMustEvict,
     /// Writes wait until a sibling has evicted keys.
     WritesWaitForEviction,
+    /// A core stops waiting for its siblings to evict, because one of them is stalled.
+    EvictionPassesStalledCore,
     /// Writes wait until the siblings have taken published messages.
     WritesWaitForMesh,
     /// A client has sent so much to siblings that it waits for their replies.
@@ -367,6 +369,8 @@ marks! {
     ExportIsNotClaimed,
     /// An import fails or is cancelled, and its keys are deleted.
     ImportIsDropped,
+    /// A node that cannot write `nodes.conf` refuses an import.
+    FailingDiskRefusesImport,
     /// The keys of another process are saved before their slots are claimed.
     ImportIsSaved,
     /// ADDSLOTS gives a node a slot of which another still has keys.

@@ -3,7 +3,6 @@
 use base::prefetch;
 use base::probe::{self, Mark};
 
-use crate::client::pause::Throttle;
 use crate::client::postponed::Postponed;
 use crate::connections::log_clients::send_log_client;
 use crate::connections::{moves, sockets};
@@ -91,10 +90,7 @@ impl Core {
                 }
                 Message::Turn => self.coordinator.begin_turn(&mut self.clients),
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
-                Message::Evicted => {
-                    self.pause.set_throttle(Throttle::Eviction, false);
-                    self.resume_paused();
-                }
+                Message::Evicted => crate::eviction::end_wait(self),
                 Message::SearchRound(round) => search::take_round(self, *round),
                 Message::ShareStored | Message::SearchReported => {}
                 Message::ProcessStreamChanged => {

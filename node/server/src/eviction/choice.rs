@@ -51,18 +51,23 @@ pub(super) fn own_candidates(core: &Core) -> u64 {
     candidates_of(&core.env, core.shared.memory.offer(core.env.index()))
 }
 
-/// The cores that have something to evict, with their scores and their numbers of candidates.
-fn offers_of(core: &Core) -> impl Iterator<Item = (u16, u64, u64)> {
-    let offers = (0..core.env.process().core_count() as u16).map(|core_index| {
-        let offer = core.shared.memory.offer(core_index);
-        (core_index, offer.score, candidates_of(&core.env, offer))
+/// The cores that have something to evict, with their scores and their numbers of candidates. A stalled sibling has no
+/// score, and so comes last: all writes would wait for it.
+fn offers_of(core: &mut Core) -> impl Iterator<Item = (u16, Option<u64>, u64)> {
+    let Core { env, shared, mesh, .. } = core;
+    let (pulses, now_ms) = (mesh.pulses(), env.now_ms());
+    let is_any_late = pulses.is_any_late(now_ms);
+    let offers = (0..env.process().core_count() as u16).map(move |core_index| {
+        let offer = shared.memory.offer(core_index);
+        let is_stalled = is_any_late && core_index != env.index() && pulses.is_late(core_index, now_ms);
+        (core_index, (!is_stalled).then_some(offer.score), candidates_of(env, offer))
     });
     offers.filter(|(_, _, candidates)| *candidates > 0)
 }
 
 /// The core with the highest score. Among equal ones, each is picked as often as it has candidates.
 pub(super) fn best_core(core: &mut Core) -> Option<u16> {
-    let (mut best, mut highest, mut seen) = (None, 0, 0);
+    let (mut best, mut highest, mut seen) = (None, None, 0);
     let mut random = base::Random::new(core.random.next_u64());
     for (core_index, score, candidates) in offers_of(core) {
         if score > highest {
@@ -77,9 +82,10 @@ pub(super) fn best_core(core: &mut Core) -> Option<u16> {
 }
 
 /// The highest score of the siblings. Keys below it must stay for now.
-pub(super) fn score_of_siblings(core: &Core) -> u64 {
-    let siblings = offers_of(core).filter(|(core_index, _, _)| *core_index != core.env.index());
-    siblings.map(|(_, score, _)| score).max().unwrap_or(0)
+pub(super) fn score_of_siblings(core: &mut Core) -> u64 {
+    let own = core.env.index();
+    let siblings = offers_of(core).filter(|(core_index, _, _)| *core_index != own);
+    siblings.filter_map(|(_, score, _)| score).max().unwrap_or(0)
 }
 
 /// Samples `rounds` times `maxmemory-samples` keys for the pool, and returns the score of the best candidate.

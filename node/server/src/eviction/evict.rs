@@ -74,6 +74,11 @@ pub fn check_memory(core: &mut Core) {
         find_candidate(core, CRON_SAMPLES);
     }
     publish_memory(core);
+    // The sibling that writes wait for may be the stalled one. Another core can then evict in its place.
+    if core.pause.is_throttled() && core.mesh.pulses().is_any_late(core.env.now_ms()) {
+        probe::mark(Mark::EvictionPassesStalledCore);
+        end_wait(core);
+    }
     if excess(core) > 0 {
         core.eviction.is_due = true;
     } else {
@@ -226,4 +231,10 @@ fn wait_for(core: &mut Core, core_index: u16) {
         probe::mark(Mark::WritesWaitForEviction);
         core.mesh.send(core_index, || Message::Evict { waits: true });
     }
+}
+
+/// Lets the writes try again that [`wait_for`] has held back.
+pub fn end_wait(core: &mut Core) {
+    core.pause.set_throttle(Throttle::Eviction, false);
+    core.resume_paused();
 }

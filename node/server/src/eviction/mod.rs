@@ -29,7 +29,7 @@ use std::time::{Duration, Instant};
 
 pub use choice::may_refuse_writes;
 use config::MaxmemoryPolicy;
-pub use evict::{check_memory, continue_eviction, make_room};
+pub use evict::{check_memory, continue_eviction, end_wait, make_room};
 use memory::Limit;
 pub use memory::{backlog_warning, is_far_over_limit, publish_change, publish_memory, used_memory};
 use pool::Pool;
