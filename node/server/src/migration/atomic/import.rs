@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use cluster::{Cluster, MoveNote, SlotSet};
 use commands::table::{CommandRef, DENYOOM, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, ExpiredKeys};
@@ -124,6 +125,7 @@ pub fn begin_import(
     // Its held packets may still claim these slots. A source that exchanges no epochs would take one for the end of this move,
     // and delete its keys. Any source would pause the slots for a claim that cannot leave.
     if core.node.cannot_save() {
+        probe::mark(Mark::FailingDiskRefusesImport);
         return Err(CANNOT_SAVE);
     }
     if client.is_importing() {
