@@ -70,6 +70,8 @@ struct Active {
     cancelled: bool,
     /// A flush, or the removal of a slot, has taken keys that it had not written.
     omits_keys: bool,
+    /// It was a flush.
+    is_flushed: bool,
 }
 
 /// All snapshots in progress on a core.
@@ -86,7 +88,14 @@ impl Snapshots {
     pub fn begin(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
         self.last_id += 1;
         let id = SnapshotId(self.last_id);
-        self.active.push(Active { id, snapshot, on_flush, cancelled: false, omits_keys: false });
+        self.active.push(Active {
+            id,
+            snapshot,
+            on_flush,
+            cancelled: false,
+            omits_keys: false,
+            is_flushed: false,
+        });
         id
     }
 
@@ -153,7 +162,7 @@ impl Snapshots {
         for active in &mut self.active {
             probe::mark(Mark::FlushDuringSnapshot);
             active.cancelled |= active.on_flush == OnFlush::Cancel;
-            active.omits_keys = true;
+            (active.omits_keys, active.is_flushed) = (true, true);
             active.snapshot.skip_all();
         }
     }
@@ -166,6 +175,11 @@ impl Snapshots {
     /// Whether a snapshot lacks keys that were flushed or removed with their slot. It is right only together with their deletion.
     pub fn omits_keys(&self, id: SnapshotId) -> bool {
         self.active.iter().any(|active| active.id == id && active.omits_keys)
+    }
+
+    /// Whether a flush is among the causes of that.
+    pub fn is_flushed(&self, id: SnapshotId) -> bool {
+        self.active.iter().any(|active| active.id == id && active.is_flushed)
     }
 
     /// Call this with an entry that was removed because it expired or was evicted.

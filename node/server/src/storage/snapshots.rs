@@ -106,8 +106,11 @@ where
 
 /// Works on a snapshot for one time slice, and appends its next bytes to `out`.
 pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull {
-    // The flush may be that of the suspended script, which no log has yet.
-    if core.scripting.is_busy() && core.data.snapshots().omits_keys(id) {
+    // The deletion may be that of the suspended script or its transaction, which no log has yet.
+    let snapshots = core.data.snapshots();
+    if core.scripting.is_busy()
+        && (snapshots.is_flushed(id) || snapshots.omits_keys(id) && core.propagation.batch().has_commands())
+    {
         return Pull::Cancelled;
     }
     let start = Instant::now();

@@ -10,7 +10,7 @@
 mod points;
 pub mod snapshot;
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 
@@ -195,10 +195,12 @@ impl ProcessReplication {
     fn publish(&self, shared: &mut Shared) {
         // Even a store of the same value would take the cache line from all cores.
         let set =
-            |copy: &AtomicU64, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Relaxed));
+            |copy: &AtomicU64, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Release));
         let flag =
             |copy: &AtomicBool, value| _ = (copy.load(Relaxed) != value).then(|| copy.store(value, Relaxed));
         set(&self.series, shared.point().map_or(0, |point| point.series));
+        // In this order: a core that sees one of these must see those before it.
+        set(&self.good_replicas, shared.in_sync_replicas().unwrap_or(shared.stream.replicas.good()).into());
         set(&self.too_few_since, shared.too_few_since());
         set(&self.clear_until, shared.clear_until().unwrap_or(u64::MAX));
         let Shared { stream, source, .. } = &*shared;
@@ -206,7 +208,6 @@ impl ProcessReplication {
         flag(&self.is_used, stream.backlog.is_some() || source.is_some() || has_replicas);
         flag(&self.has_backlog, stream.backlog.is_some());
         flag(&self.is_link_up, source.as_ref().is_some_and(|source| source.master.link.is_up()));
-        set(&self.good_replicas, shared.in_sync_replicas().unwrap_or(stream.replicas.good()).into());
         set(&self.backlog_memory, stream.memory().next_multiple_of(MEMORY_STEP));
     }
 
@@ -223,13 +224,13 @@ impl ProcessReplication {
     /// See [`Shared::clear_until`].
     #[inline]
     pub(super) fn clear_until(&self) -> Option<u64> {
-        Some(self.clear_until.load(Relaxed)).filter(|end| *end != u64::MAX)
+        Some(self.clear_until.load(Acquire)).filter(|end| *end != u64::MAX)
     }
 
     /// When the in-sync set became smaller than `min-replicas-to-write`; 0 if it is not.
     #[inline]
     pub(super) fn too_few_since(&self) -> u64 {
-        self.too_few_since.load(Relaxed)
+        self.too_few_since.load(Acquire)
     }
 
     pub(super) fn is_link_up(&self) -> bool {

@@ -131,12 +131,12 @@ impl Folder {
         }
     }
 
-    /// Adds to that mark that the AOFs of all cores are being turned off. A stalled core may never get to its own mark.
+    /// Like [`Folder::mark_outdated`], for the AOFs of all cores. A stalled core may never get to its own mark.
     pub fn mark_turned_off(&self) {
         let mark = self.outdated_mark();
         let write = |mut file: File| file.write_all(recovery::TURNED_OFF).and_then(|()| file.sync_data());
         if self.has_manifest()
-            && let Err(e) = File::create(&mark).and_then(write)
+            && let Err(e) = File::create(&mark).and_then(write).and_then(|()| durable::sync_folder_of(&mark))
         {
             warning!("Failed to write {}: {}", mark.display(), reason(&e));
         }

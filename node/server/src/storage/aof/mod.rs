@@ -408,6 +408,17 @@ impl Aof {
         }
     }
 
+    /// Tells a start that the siblings are being turned off too, also in the folders from which the AOF is moving.
+    pub(super) fn mark_turned_off(&self) {
+        if self.links.is_some() {
+            self.former
+                .iter()
+                .map(|(folder, _)| folder)
+                .chain([&self.folder])
+                .for_each(Folder::mark_turned_off);
+        }
+    }
+
     /// Turns the AOF off, after [`Aof::finish`]. The writer is kept until its last fsync completes.
     pub(super) fn turn_off(&mut self) {
         self.sync_points.clear();

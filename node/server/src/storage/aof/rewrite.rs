@@ -110,10 +110,8 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
         (true, _) if core.aof.links.as_ref().is_some_and(Links::is_of_old_run) => restart_aof(core),
         (true, _) if !core.aof.folder.is_in(&core.env.folder()) => move_aof(core),
         (false, State::On | State::WaitingForBase) => {
+            core.aof.mark_turned_off();
             stop_aof(core);
-            if core.aof.links.is_some() {
-                core.aof.folder.mark_turned_off();
-            }
         }
         _ => {}
     }
