@@ -20,7 +20,16 @@ impl Cores {
         Cores([(); 2].map(|()| cores.next().unwrap()))
     }
 
+    /// No event loop shows that these cores are not stalled.
+    fn beat(&mut self) {
+        for (core, _) in &mut self.0 {
+            core.env.update_clock();
+            core.mesh.pulses().beat(core.env.now_ms(), std::time::Duration::from_secs(1), true);
+        }
+    }
+
     fn request(&mut self, core: usize, line: &str) -> String {
+        self.beat();
         let (core, client) = &mut self.0[core];
         core.request(*client, line)
     }
@@ -41,6 +50,7 @@ impl Cores {
             .iter()
             .any(|(core, _)| core.eviction.is_due() || core.mesh.has_incoming() || core.mesh.has_outgoing())
         {
+            self.beat();
             for (core, _) in &mut self.0 {
                 core.handle_messages();
                 core.limit_memory();
