@@ -173,8 +173,15 @@ fn cause(event: Event, admin: &mut Client, waiters: &mut [Waiter], connect: &dyn
     }
 }
 
-/// Lets clients wait, causes `event`, and then ends the waits that are left. Returns a line for each client.
-fn observe(connect: &dyn Fn() -> Client, ways: &[Way], start: &str, event: Event) -> Vec<String> {
+/// Lets clients wait, causes `event`, and then ends the waits that are left. Returns a line for each client, after one with the
+/// number of blocked clients. That must become the `wanted` one: a request that awaits its turn is not blocked yet.
+fn observe(
+    connect: &dyn Fn() -> Client,
+    ways: &[Way],
+    start: &str,
+    event: Event,
+    wanted: Option<&String>,
+) -> Vec<String> {
     let (mut admin, mut waiters) = (connect(), Vec::new());
     expect(&mut admin, "FLUSHALL;ACL SETUSER worker on nopass ~* &* +@all", "+OK");
     for (way, tags) in ways.iter().flat_map(|way| PLACES.map(|tags| (*way, tags))) {
@@ -194,7 +201,9 @@ fn observe(connect: &dyn Fn() -> Client, ways: &[Way], start: &str, event: Event
     wait_for_listed(&mut admin, "cmd=type user=worker", 0);
     let mut lines = Vec::new();
     if event != Event::OwnTimeout {
-        lines.push(format!("blocked_clients:{}", admin.info("blocked_clients")));
+        let mut count = || format!("blocked_clients:{}", admin.info("blocked_clients"));
+        wanted.inspect(|wanted| wait_until(wanted, || count() == **wanted));
+        lines.push(count());
     }
     cause(event, &mut admin, &mut waiters, connect);
     expect(&mut admin, "CLIENT UNPAUSE", "+OK");
@@ -220,8 +229,8 @@ fn compare(ways: &[Way], start: &str, events: &[Event]) {
     let valkey = standalone_peer("VALKEY_SERVER", &[]);
     let mut differences = String::new();
     for &event in events {
-        let wanted = observe(&|| Client::connect(valkey.port), ways, start, event);
-        let seen = observe(&|| ours.client_on(0), ways, start, event);
+        let wanted = observe(&|| Client::connect(valkey.port), ways, start, event, None);
+        let seen = observe(&|| ours.client_on(0), ways, start, event, wanted.first());
         for (wanted, seen) in wanted.iter().zip(seen).filter(|(wanted, seen)| *wanted != seen) {
             differences += &format!("{event:?}\n  Valkey: {wanted}\n  here:   {seen}\n");
         }
