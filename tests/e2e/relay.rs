@@ -207,6 +207,21 @@ fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
 }
 
 #[test]
+fn the_jobs_of_workers_behind_a_silent_member_go_back_into_full_memory() {
+    let (master, [silent, _other]) = group(SYNCHRONOUS);
+    let mut workers = [(); 8].map(|()| silent.client("PING"));
+    workers.iter_mut().for_each(|worker| send(worker, "BRPOP a b 0"));
+    master.await_field("blocked_clients", "8");
+    silent.process.freeze();
+    let mut client = master.client("CONFIG SET synchronous-replication-timeout 2000");
+    expect(&mut client, "MULTI;LPUSH a 1 2 3 4;LPUSH b 5 6 7 8;CONFIG SET maxmemory 1;EXEC", "*[:4, :4");
+    wait_until("all jobs are back", || {
+        ["LLEN a", "LLEN b"].map(|line| client.line(line)) == [4; 2].map(Value::Integer)
+    });
+    expect(&mut client, "LPUSH a 9", "-OOM");
+}
+
+#[test]
 fn a_worker_gets_jobs_again_when_its_member_is_back() {
     let (master, [silent, _other]) = group(SYNCHRONOUS);
     let mut worker = silent.client("PING");

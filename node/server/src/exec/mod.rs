@@ -162,6 +162,7 @@ impl Core {
             self.telemetry.bill_slot(slot);
         }
         let mut demand = Demand::request(command, self.flags_of(command, args));
+        demand.may_refuse = !client.undoes_pop();
         if client.in_multi() {
             if !passes_multi(command) {
                 return self.queue(client, demand, args, place);

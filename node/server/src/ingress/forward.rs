@@ -154,7 +154,7 @@ pub(super) fn header_of(
         user: client.user().id(),
         tracks: client.tracks_reads() && tracking.remembers(client.index()),
         counts: kind != Kind::Part,
-
+        may_refuse: !client.undoes_pop(),
         is_confined: false,
         no_touch: client.is_no_touch(),
         hops: 0,

@@ -262,7 +262,7 @@ pub(super) fn admit_frame(
     if route != Route::Here && !is_leaving && !follows_keys() {
         return next_hop_of(&core.cluster, header, route).map(Some);
     }
-    let demand = Demand { may_wait, ..Demand::request(command, flags) };
+    let demand = Demand { command, flags, may_refuse: header.may_refuse, may_wait };
     // Reads wait too: the new owner may already take writes.
     let is_migrating = core.migration.holds_writes_in(header.slot)
         || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined

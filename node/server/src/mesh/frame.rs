@@ -70,7 +70,8 @@ pub struct Header {
     pub tracks: bool,
     /// Whether the command counts in the statistics. False for parts of a command that is counted by the sender.
     pub counts: bool,
-
+    /// See [`Demand::may_refuse`](crate::command::Demand::may_refuse).
+    pub may_refuse: bool,
     /// Whether it runs a confined script. Its warrant (`scripts::confined`) is an extra last argument.
     pub is_confined: bool,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
@@ -113,6 +114,9 @@ const NO_TOUCH: u8 = 8;
 /// Flag for [`Header::is_confined`].
 const CONFINED: u8 = 16;
 
+/// Flag for [`Header::may_refuse`].
+const MAY_REFUSE: u8 = 32;
+
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
@@ -154,6 +158,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
         (header.is_confined, CONFINED),
+        (header.may_refuse, MAY_REFUSE),
     ];
     fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
@@ -234,7 +239,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         user: UserId::new(u32::from_le_bytes(number(fixed, 22))).expect("a sibling sends users"),
         tracks: flags & TRACKS != 0,
         counts: flags & COUNTS != 0,
-
+        may_refuse: flags & MAY_REFUSE != 0,
         is_confined: flags & CONFINED != 0,
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
@@ -355,7 +360,7 @@ mod tests {
             user,
             tracks: true,
             counts: false,
-
+            may_refuse: true,
             is_confined: false,
             no_touch: false,
             db: 3,

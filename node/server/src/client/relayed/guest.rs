@@ -19,6 +19,8 @@ pub(in crate::client) struct Guest {
     member: NodeId,
     /// Its member has stopped answering since its last request.
     pub(super) is_cut_off: bool,
+    /// See [`Client::undo_pop`].
+    undoes_pop: bool,
     /// Its member serves reads.
     has_replica: bool,
     /// Its member is on this host.
@@ -37,6 +39,7 @@ impl Client {
         let guest = Guest {
             member,
             is_cut_off: false,
+            undoes_pop: false,
             has_replica,
             is_local: self.is_local(),
             received: 0,
@@ -72,6 +75,12 @@ impl Client {
         self.guest().is_some_and(|guest| guest.has_replica)
     }
 
+    /// Whether its request pushes back what it has popped. To refuse that would lose the element.
+    #[inline]
+    pub fn undoes_pop(&self) -> bool {
+        self.guest().is_some_and(|guest| guest.undoes_pop)
+    }
+
     /// Sends its requests back to its member, and all that are still to come.
     pub fn return_requests(&mut self) {
         let (replies, requests) = (self.unsent() - self.sending_len(), self.take_received());
@@ -98,6 +107,8 @@ impl Client {
         let [key, element] = Vec::from_iter(reply.elements().filter_map(ParsedReply::string))[..] else {
             return None;
         };
+        let Relayed::Guest(guest) = self.relayed.as_deref_mut()? else { return None };
+        guest.undoes_pop = true;
         probe::mark(Mark::PopOfLostGuestIsUndone);
         resp::write_command(&mut request, [push, key, element].iter());
         self.append_input(&request);
