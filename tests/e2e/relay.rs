@@ -250,3 +250,17 @@ fn a_script_is_not_acknowledged_if_too_few_replicas_are_left_at_its_end() {
         assert_eq!(client.read(), None, "{key}");
     }
 }
+
+#[test]
+fn a_synchronous_replica_evicts_nothing() {
+    let (master, [replica]) = group(SYNCHRONOUS);
+    master.await_field("group_in_sync_replicas", "1");
+    let mut copy = replica.itself();
+    expect(
+        &mut copy,
+        "CONFIG SET replica-ignore-maxmemory no maxmemory-policy allkeys-lru maxmemory 1",
+        "+OK",
+    );
+    master.client("MSET a 1 b 2");
+    expect(&mut copy, "MGET a b", "*[1, 2]");
+}

@@ -23,8 +23,10 @@ fn policy_of(env: &Env) -> MaxmemoryPolicy {
 /// Whether this core must not evict: a replica leaves that to its master, and during a pause or a suspended script
 /// nothing may change.
 pub(super) fn must_not_evict(core: &Core) -> bool {
+    let config = core.env.config();
+    // A synchronous replica may be promoted as one that has every write.
     let replica = (core.cluster.myself().is_replica() || core.data.is_imported())
-        && core.env.config().replication.replica_ignore_maxmemory;
+        && (config.replication.replica_ignore_maxmemory || config.ringmaster.synchronous_replication);
     replica || core.pause.is_on() || core.scripting.is_busy()
 }
 
