@@ -299,7 +299,7 @@ fn core_main(
             std::thread::park();
         }
     }
-    core.borrow().env.update_clock();
+    core.borrow_mut().update_clock();
     // Must be set before the cluster state machine can name a master: the master's data must not mix with the data that
     // is being loaded from files.
     let now_ms = core.borrow().env.now_ms();

@@ -298,13 +298,28 @@ fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
 
 #[test]
 fn a_key_does_not_expire_before_a_queued_transaction_that_keeps_it() {
-    let server = Server::start(2, &["--appendonly", "yes", "--appendfsync", "no"]);
-    let (mut client, mut slow) = (server.client_on(0), server.core(1));
-    expect(&mut client, "MULTI;SET a 1 PX 500;SET b 1 PX 500;EXEC", "*[");
-    // The core stalls at the end of an iteration, so its timers come next.
-    send(&mut slow, "DEBUG AOF-FLUSH-SLEEP 1000000;SET d 1;DEBUG LOG stalls");
-    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
-    send(&mut client, "MULTI;PERSIST a;PERSIST b;EXEC");
-    let reply = [(); 4].map(|()| next(&mut client))[3].clone();
-    assert!(["*[:1, :1]", "*[:0, :0]"].contains(&reply.as_str()), "{reply}");
+    const READ: &str = "redis.call('GET',KEYS[1])";
+    let script = format!("GET d;EVAL {READ} 1 a");
+    let run = |ahead: &str| {
+        let server = Server::start(2, &["--appendonly", "yes", "--appendfsync", "no"]);
+        let [mut client, mut early] = [0; 2].map(|core| server.client_on(core));
+        let [mut own_port, mut slow] = [0, 1].map(|core| server.core(core));
+        early.call(&["SCRIPT", "LOAD", READ]);
+        expect(&mut client, "MULTI;SET a 1 PX 500;SET b 1 PX 500;EXEC", "*[");
+        // The core stalls at the end of an iteration, so its timers come next.
+        send(&mut slow, "DEBUG AOF-FLUSH-SLEEP 1000000;SET d 1;DEBUG LOG stalls");
+        wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+        early.send(&Vec::from_iter(
+            ahead.split(';').flat_map(|line| kit::encode(&Vec::from_iter(line.split(' ')))),
+        ));
+        wait_until("it is on its way", || own_port.info("ringmaster_ingress_requests_forwarded") != "0");
+        send(&mut client, "MULTI;PERSIST a;PERSIST b;EXEC");
+        let reply = [(); 4].map(|()| next(&mut client))[3].clone();
+        assert!(["*[:1, :1]", "*[:0, :0]"].contains(&reply.as_str()), "{ahead}: {reply}");
+    };
+    thread::scope(|scope| {
+        for ahead in ["GET d", "GET a;GET a", "MULTI;GET a;EXEC", &script] {
+            scope.spawn(move || run(ahead));
+        }
+    });
 }

@@ -77,7 +77,7 @@ fn must_delay_restore(core: &mut Core, session: SessionId) -> bool {
 
 /// Runs the command of `session` again, if it still waits for the value in `payload`.
 fn finish_restore(core: &mut Core, session: SessionId, payload: &Bytes, decoded: Decoded) {
-    core.env.update_clock();
+    core.update_clock();
     core.data.offer_decoded(decoded);
     // The session may be running another command by now. Its payload has another address, as this one is still
     // allocated.

@@ -51,7 +51,7 @@ fn serve_in_order(core: &mut Core) -> bool {
         return false;
     }
     // The command that wrote the key may have taken long, so the key may have expired by now.
-    core.env.update_clock();
+    core.update_clock();
     while let Some((session, key)) = core.blocked.next_due() {
         let Some(key) = key else { return true };
         if core.blocked.get(session).is_some_and(Blocked::has_ended) {

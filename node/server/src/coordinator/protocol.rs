@@ -288,7 +288,7 @@ impl Core {
             let process = self.env.process().clone();
             process.coordinator_lock().attend(index, self, |core| !core.mesh.has_incoming());
             self.coordinator.is_held = false;
-            self.env.update_clock();
+            self.update_clock();
             self.serve_waiters();
         }
     }
@@ -360,7 +360,7 @@ fn wait_for_lock(core: &mut Core, cores: &CoreSet, is_patient: bool) -> Result<b
         core.busy_script_error().map_or(Ok(()), Err)?;
         if !is_patient {
             probe::mark(Mark::TransactionCannotPass);
-            core.env.update_clock();
+            core.update_clock();
             return Ok(false);
         }
     }
@@ -368,7 +368,7 @@ fn wait_for_lock(core: &mut Core, cores: &CoreSet, is_patient: bool) -> Result<b
         close(core);
         return Err(STOPPING);
     }
-    core.env.update_clock();
+    core.update_clock();
     Ok(true)
 }
 

@@ -84,7 +84,7 @@ impl Core {
     /// The short work of each run. `since` is the time since the last run.
     fn run_short_tasks(&mut self, since: Duration) {
         let start = TscInstant::now();
-        self.env.update_clock();
+        self.update_clock();
         blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();

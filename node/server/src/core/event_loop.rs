@@ -102,7 +102,7 @@ impl EventLoop {
         let core = self.core.clone();
         let core = &mut *core.borrow_mut();
         let (start, commands) = (TscInstant::now(), core.telemetry.commands_processed());
-        core.env.update_clock();
+        core.update_clock();
         beat(core, Duration::ZERO);
         core.scheduler.begin_iteration(start, &core.env, commands);
         core.clients.resume_yielded();

@@ -23,7 +23,7 @@ impl Cores {
     /// No event loop shows that these cores are not stalled.
     fn beat(&mut self) {
         for (core, _) in &mut self.0 {
-            core.env.update_clock();
+            core.update_clock();
             core.mesh.pulses().beat(core.env.now_ms(), std::time::Duration::from_secs(1), true);
         }
     }

@@ -55,7 +55,7 @@ pub fn run_frames(core: &mut Core, frames: &[u8]) {
 
 pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool) {
     // They may have been sent after this iteration began, by a client that has seen a key's time pass.
-    core.env.update_clock();
+    core.update_clock();
     let mut unforeseen = frames.len();
     let (mut reply, mut words) =
         (Reply::with_buffer(core.clients.take_buffer(), Proto::default()), Words::new());
@@ -101,7 +101,7 @@ pub fn run_large_request(core: &mut Core, header: &Header, buffers: Vec<Vec<u8>>
     let buffers: Vec<Bytes> = buffers.into_iter().map(Bytes::from).collect();
     let words: Words<'_> = buffers.iter().map(|buffer| &buffer[..]).collect();
     let args = &Args::from_buffers(&words, &buffers);
-    core.env.update_clock();
+    core.update_clock();
     core.telemetry.begin_request(args.request_len());
     if !try_forwarded(core, Forwarded { header, args, is_ordered: false }, &mut Reply::default()) {
         let mut frames = Vec::new();

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::Slot;
 use cluster::SlotSet;
 use replication::Ticket;
-use runtime::allocator;
+use runtime::{allocator, clock};
 use smallvec::SmallVec;
 
 use crate::mesh::joint_answer::JointAnswer;
@@ -85,7 +85,7 @@ pub struct Piece {
     pub needs: Admits,
     /// For a transaction: the client, and the position of its reply.
     pub reply_to: Option<(SessionId, u32)>,
-    /// The time of the whole transaction, unix ms.
+    /// For a part of a transaction: when that passed the gates, unix ms.
     pub now_ms: u64,
     /// The gates hand them out. Their memory is counted on no core.
     pub tickets: Tickets,
@@ -93,6 +93,11 @@ pub struct Piece {
 }
 
 impl Piece {
+    /// Whether it is a part of a transaction, and so runs at the time of the other parts.
+    fn is_part(&self) -> bool {
+        self.needs != Admits::Commands && self.reply_to.is_some()
+    }
+
     /// Whether it has posted messages instead of commands (`pubsub::posted`).
     #[inline]
     pub fn is_posted(&self) -> bool {
@@ -155,9 +160,7 @@ impl Entry {
         self.slots.contains(used.slot)
             && used.libraries.is_none_or(|digest| digest == self.promise.libraries)
             && !(used.may_fill && self.awaited.binary_search(&used.slot).is_ok())
-            && (piece.needs == Admits::Commands
-                || piece.reply_to.is_none()
-                || self.reserved != Some(used.slot))
+            && !(piece.is_part() && self.reserved == Some(used.slot))
     }
 }
 
@@ -185,6 +188,8 @@ pub struct Gates {
     arrived: VecDeque<Piece>,
     /// The number of pieces that this core has begun.
     begun: u64,
+    /// The number and the time of the piece that [`Gates::next_time`] has found last.
+    next_part: (u64, u64),
     shown: Promise,
     shows_unserved: bool,
     /// The own gate stays closed for the rest of this iteration.
@@ -201,6 +206,7 @@ impl Gates {
             own,
             arrived: VecDeque::new(),
             begun: 0,
+            next_part: (0, 0),
             shown: Promise::default(),
             shows_unserved: false,
             is_closed: false,
@@ -253,6 +259,19 @@ impl Gates {
     #[inline]
     pub fn has_pieces_up_to(&self, count: u64) -> bool {
         self.begun < count
+    }
+
+    /// The time of the first part of a transaction that waits for this core.
+    pub fn next_time(&mut self) -> Option<u64> {
+        if self.next_part.0 <= self.begun {
+            let entry = self.has_pieces().then(|| self.lock(self.own))?;
+            let mut pieces = (self.begun + 1..).zip(self.arrived.iter().chain(&entry.queue));
+            let next =
+                pieces.find_map(|(number, piece)| piece.is_part().then_some((number, piece.now_ms)))?;
+            drop(entry);
+            self.next_part = next;
+        }
+        Some(self.next_part.1)
     }
 
     /// Whether the gate of `core` is open and shows `slot`.
@@ -333,7 +352,10 @@ impl Gates {
         };
         let joining = pieces.iter().filter(|piece| joins(piece)).count();
         let mut joint = (joining > 1).then(|| JointAnswer::among(joining));
+        // Only now that the pieces are counted, so that a core which has missed them has not seen a later time.
+        let now_ms = if pieces.iter().any(Piece::is_part) { clock::unix_ms() } else { 0 };
         for (mut piece, entry) in pieces.drain(..).zip(&mut entries) {
+            piece.now_ms = now_ms;
             piece.joint_answer = joint.as_mut().filter(|_| joins(&piece)).and_then(Iterator::next);
             let copy =
                 |is_logged| ticket.as_ref().filter(|_| is_logged && piece.needs == Admits::Writes).cloned();

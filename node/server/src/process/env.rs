@@ -65,12 +65,6 @@ impl Env {
         self.now_ms.get()
     }
 
-    /// Reads the clock again.
-    #[inline]
-    pub fn update_clock(&self) {
-        self.now_ms.set(clock::unix_ms());
-    }
-
     /// Sets the time that commands see, and returns the time that they saw before.
     #[inline]
     pub fn set_clock(&self, now_ms: u64) -> u64 {

@@ -126,8 +126,10 @@ pub fn run_script(
     running.user = caller.context.user.and_then(|user| core.access.user(user).cloned());
     core.begin_batch();
     // The script's start is later than that of this event loop iteration. But no key may expire within a transaction.
-    running.clock_ms = if is_alone { running.started_us / 1000 } else { core.env.now_ms() };
-    core.env.set_clock(running.clock_ms);
+    if is_alone {
+        core.advance_clock(running.started_us / 1000);
+    }
+    running.clock_ms = core.env.now_ms();
     core.scripting.start(running);
     let step = core.scripting.begin_script(&code, keys, rest, reply);
     drive_script(core, step, command, args, reply);

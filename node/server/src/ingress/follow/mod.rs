@@ -137,7 +137,7 @@ pub fn take_over(core: &mut Core) -> CommandResult {
 pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core) -> Option<R>) -> R {
     loop {
         let mut try_once = |core: &mut Core| {
-            core.env.update_clock();
+            core.update_clock();
             core.begin_cross_core().ok()?;
             let result = work(core);
             core.end_cross_core(true);

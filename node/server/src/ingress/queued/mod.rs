@@ -22,7 +22,7 @@ use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Run, ServerCo
 pub(super) use outbox::tie;
 pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
-use runtime::clock::TscInstant;
+use runtime::clock::{self, TscInstant};
 
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
@@ -153,10 +153,8 @@ fn announce(core: &mut Core, client: &mut Client, command: CommandRef, args: &Ar
 fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Refusal> {
     let is_whole = plan.is_whole();
     let Plan { all, steps, channels, .. } = plan;
-    core.env.update_clock();
     let count = all.pieces.iter().filter(|piece| piece.reply_to.is_some()).count();
-    let (now_ms, proto) = (core.env.now_ms(), client.proto());
-    all.pieces.iter_mut().for_each(|piece| piece.now_ms = now_ms);
+    let proto = client.proto();
     // The answers to a pipeline travel in batches anyway, and invalidations must keep their places among them.
     all.joins_answers = !client.is_pipelining() && core.tracking.of(client.index()).is_none();
     prepare_logs(core, all)?;
@@ -188,7 +186,7 @@ fn prepare_logs(core: &mut Core, all: &mut Pieces) -> Result<(), Refusal> {
         messengers.for_each(|piece| piece.needs = Admits::Writes);
     }
     // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
-    let (now_ms, pulses) = (core.env.now_ms(), core.mesh.pulses());
+    let (now_ms, pulses) = (clock::unix_ms(), core.mesh.pulses());
     let is_stuck = pulses.is_any_late(now_ms)
         && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms));
     if is_stuck { Err(Refusal::Closed) } else { Ok(()) }

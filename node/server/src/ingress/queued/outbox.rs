@@ -60,7 +60,6 @@ impl Batch {
             tied.for_each(|one| self.all.of(one, 0).needs = Admits::Writes);
             // Invalidations must keep their places among the replies.
             self.all.joins_answers = core.tracking.clients() == 0;
-            core.env.update_clock();
             if prepare_logs(core, &mut self.all).is_err() {
                 return false;
             }

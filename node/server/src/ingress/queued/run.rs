@@ -4,6 +4,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use commands::{ExpiredKeys, table};
 use resp::{Proto, Reply};
+use runtime::clock;
 
 use crate::blocking::serve_local_waiters;
 use crate::command::Demand;
@@ -80,6 +81,21 @@ impl Core {
         admits(self) == Admits::Writes
             && serves_settled(&self.cluster, slot)
             && !self.migration.may_hold_writes()
+    }
+
+    /// Reads the clock again.
+    #[inline]
+    pub fn update_clock(&mut self) {
+        self.advance_clock(clock::unix_ms());
+    }
+
+    /// Sets the time that commands see. It stops at that of a queued transaction, or a command ahead of that could expire a key
+    /// that the transaction must find.
+    #[inline]
+    pub fn advance_clock(&mut self, now_ms: u64) {
+        if now_ms != self.env.now_ms() {
+            self.env.set_clock(self.mesh.gates_mut().next_time().map_or(now_ms, |next| next.min(now_ms)));
+        }
     }
 
     /// Runs all pieces that are queued now.

@@ -49,9 +49,9 @@ pub(super) fn run_piece(
         // See `client::assembly`.
         reply.raw(&piece.core.to_le_bytes());
         // Keys that the transaction gives one time to live get one expiry.
-        let now_ms = core.env.set_clock(piece.now_ms);
+        core.env.set_clock(piece.now_ms);
         run_steps(core, piece, reply);
-        core.env.set_clock(now_ms);
+        core.update_clock();
     }
     set_log_client(core, session, noted);
     deferred::answer_piece(core, piece, (session, reply_seq), reply);
@@ -69,7 +69,7 @@ pub(super) fn run_piece(
 fn run_whole(core: &mut Core, piece: &Piece, first: &Header, reply: &mut Reply) -> CommandResult {
     let exec = commands::table::find(b"exec").expect("the table has EXEC");
     let start = TscInstant::now();
-    core.env.update_clock();
+    core.update_clock();
     make_room(core);
     core.telemetry.count_run_for_sibling();
     reply.proto = first.proto;
