@@ -18,20 +18,26 @@ fn counting(key: &str) -> String {
 }
 
 #[test]
-fn a_script_that_publishes_takes_the_lock_only_to_count_the_receivers() {
+fn a_script_that_publishes_takes_the_lock_only_to_count_the_receivers_of_a_built_channel() {
     let (server, replica) = (Server::start(4, &TAGGED), Server::start(2, &[]));
     let copy = super::replicas::follow(replica.ingress, server.ingress);
     let mut subscribers = [server.client_on(0), server.client_on(2), copy];
     subscribers.iter_mut().for_each(|client| expect(client, "SUBSCRIBE news", "*[subscribe"));
     let client = &mut server.client_on(1);
+    let returning = |call: &str| {
+        counting("KEYS[1]").replace("redis.call(ARGV[1], 'news'", &format!("return redis.call({call}"))
+    };
     for (script, keys, locks, reply) in [
         (counting("KEYS[1]"), "1 a", 0, "null"),
         (counting("KEYS[2]"), "2 b d", 0, "null"),
         (counting("KEYS[1] .. 'built'"), "1 {a}", 0, "null"),
-        (counting("KEYS[1]").replace("redis.call(ARGV", "return redis.call(ARGV"), "1 c", 1, ":2"),
+        (returning("ARGV[1], 'news'"), "1 c", 0, ":2"),
+        (returning("'PUBLISH', KEYS[2]"), "2 e news", 0, ":2"),
+        (returning("'PUBLISH', ARGV[2]"), "1 {f}", 0, ":2"),
+        (returning("ARGV[1], 'ne' .. 'ws'"), "1 {g}", 1, ":2"),
     ] {
         let (sha, before) = (client.call(&["SCRIPT", "LOAD", &script]).text(), lock_count(client));
-        expect(client, &format!("EVALSHA {sha} {keys} publish"), reply);
+        expect(client, &format!("EVALSHA {sha} {keys} publish news"), reply);
         assert_eq!(lock_count(client) - before, locks, "{script}");
         for subscriber in &mut subscribers {
             assert_eq!(next(subscriber), format!("*[message, news, {} 1]", keys.split(' ').nth(1).unwrap()));

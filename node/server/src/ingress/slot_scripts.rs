@@ -72,7 +72,7 @@ pub(super) fn begin_script(
         || keys == ScriptKeys::Tagged && process.any_core(CoreState::StopsScripts)
         || core.shared.shutdown.is_requested()
         || process.is_starting();
-    if keys != ScriptKeys::Unknown && !may_be_stopped {
+    if !matches!(keys, ScriptKeys::Counting | ScriptKeys::Unknown) && !may_be_stopped {
         core.run_queued_pieces();
         core.scripting.set_reserved_slot(slot);
         return Ok(());

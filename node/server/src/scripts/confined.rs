@@ -25,6 +25,9 @@ pub enum ScriptKeys {
     Confined,
     /// It uses only those that it declares.
     Declared,
+    /// It would be confined, but it uses the reply of PUBLISH. So it holds the subscribers of
+    /// [`Scripting::each_counted_channel`] too, as a transaction does.
+    Counting,
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
     Unknown,
@@ -66,16 +69,33 @@ impl Scripting {
             Source::Literal(key) => keys.contains(&&key[..]),
             _ => source.is_message(argv),
         };
+        let declares_all = || summary.keys.iter().all(|(source, _)| is_declared(source));
         match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
             _ if !summary.stays_with_keys || keys.is_empty() && !summary.ends_soon => ScriptKeys::Unknown,
             _ if summary.is_confined() => ScriptKeys::Confined,
-            _ if summary.keys.iter().all(|(source, _)| is_declared(source)) => ScriptKeys::Declared,
+            _ if summary.counted_channels(argv).next().is_some() => {
+                let names_all = summary.counted_channels(argv).all(|channel| *channel != Source::Unknown);
+                // A client that subscribes on another core meanwhile is not counted, so that time must be short.
+                if summary.ends_soon && names_all && declares_all() {
+                    ScriptKeys::Counting
+                } else {
+                    ScriptKeys::Unknown
+                }
+            }
+            _ if declares_all() => ScriptKeys::Declared,
             _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, keys, argv) => {
                 ScriptKeys::Tagged
             }
             _ => ScriptKeys::Unknown,
         }
+    }
+
+    /// Calls `each` with the known channels whose receivers a call may count.
+    pub fn each_counted_channel(&self, command: CommandRef, args: &Args<'_>, each: impl FnMut(&[u8])) {
+        let Some((code, tables)) = self.known_code(command, args).zip(keys_and_argv(args)) else { return };
+        let channels = Summary::of(code.text()).counted_channels(tables[1]);
+        channels.filter_map(|channel| channel.names(tables)).flatten().for_each(each);
     }
 
     /// The warrant of a call that runs as a confined one. It is empty if the call has the text.
@@ -217,8 +237,12 @@ mod tests {
             ("redis.call(ARGV[1], KEYS[1], 'text')", "Publish", ScriptKeys::Declared),
             ("redis.call(ARGV[1], 'other', 'text')", "SET", ScriptKeys::Unknown),
             ("redis.call(ARGV[2], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
-            ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
-            ("return redis.call('publish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
+            ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Counting),
+            ("return redis.call(ARGV[1], 'other', 'text')", "SET", ScriptKeys::Unknown),
+            ("return redis.call('publish', KEYS[1], 'text')", "", ScriptKeys::Counting),
+            ("return redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Unknown),
+            ("return redis.call('publish', 'news', redis.call('get', 'b'))", "", ScriptKeys::Unknown),
+            ("while redis.call('publish', KEYS[1], 'text') == 0 do end", "", ScriptKeys::Unknown),
             ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
             ("redis.call('incr', ARGV[1]) redis.call('incr', 'a')", "a", ScriptKeys::Declared),
             ("redis.call('incr', ARGV[1])", "b", ScriptKeys::Unknown),

@@ -89,17 +89,16 @@ impl Reach {
         let stays = !is_free && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)));
         for &(ref source, usage) in &Summary::of(code.text()).keys {
             match source {
-                Source::Declared(Some(number)) => {
-                    keys.get(*number as usize - 1).into_iter().for_each(|key| self.add_key(key, false, usage))
-                }
-                Source::Pattern => self.add_pattern(),
-                Source::Declared(None) => keys.iter().for_each(|key| self.add_key(key, false, usage)),
-                Source::Literal(key) => self.add_key(key, !keys.contains(&&key[..]), usage),
-                Source::Element(number) => {
-                    if let Some(key) = rest.get(*number as usize - 1) {
-                        self.add_key(key, !keys.contains(key), usage);
+                Source::Declared(_) | Source::Literal(_) | Source::Element(_) => {
+                    for key in source.names([keys, rest]).unwrap_or_default() {
+                        self.add_key(
+                            key,
+                            !matches!(source, Source::Declared(_)) && !keys.contains(&key),
+                            usage,
+                        );
                     }
                 }
+                Source::Pattern => self.add_pattern(),
                 _ if source.is_message(rest) => {}
                 Source::Unknown | Source::OfCommand(_) if stays => {
                     keys.iter().for_each(|key| self.add_key(key, true, usage));

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Keyword, Run, ServerCommand};
 use scripting::{Argument, Outline, Text};
 
-/// Where a script gets the name of a key.
+use crate::mesh::frame::Words;
+
+/// Where a script gets the name of a key or a channel.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Source {
     /// The element of KEYS with this number, from 1, or any of them.
@@ -14,7 +16,7 @@ pub(super) enum Source {
     /// The element of ARGV with this number, from 1.
     Element(u32),
     Unknown,
-    /// That element of ARGV is the name of the command, whose reply is thrown away. It may be PUBLISH, which has no key.
+    /// That element of ARGV is the name of the command. It may be PUBLISH, which has no key.
     OfCommand(u32),
     /// The command changes whole databases.
     All,
@@ -23,6 +25,29 @@ pub(super) enum Source {
 }
 
 impl Source {
+    fn of(argument: &Argument<'_>) -> Source {
+        match argument {
+            Argument::Key(number) => Source::Declared(*number),
+            Argument::Keys => Source::Declared(None),
+            Argument::Literal(key) => Source::Literal(key.to_vec()),
+            Argument::Element(number) => Source::Element(*number),
+            Argument::Integer(_) | Argument::Unknown | Argument::Unknowns => Source::Unknown,
+        }
+    }
+
+    /// The names that it can stand for in a call with these KEYS and ARGV, if they are known.
+    pub(super) fn names<'a>(&'a self, [keys, argv]: [&[&'a [u8]]; 2]) -> Option<Words<'a>> {
+        let element =
+            |table: &[&'a [u8]], number: u32| Words::from_iter(table.get(number as usize - 1).copied());
+        Some(match self {
+            Source::Declared(None) => Words::from_slice(keys),
+            Source::Declared(Some(number)) => element(keys, *number),
+            Source::Element(number) => element(argv, *number),
+            Source::Literal(name) => Words::from_slice(&[name]),
+            _ => return None,
+        })
+    }
+
     /// Whether it stands for PUBLISH in a call with this ARGV.
     pub(super) fn is_message(&self, argv: &[&[u8]]) -> bool {
         matches!(self, Source::OfCommand(number) if argv.get(*number as usize - 1).is_some_and(|name| is_publish(name)))
@@ -58,6 +83,8 @@ pub(super) struct Summary {
     /// It may call PUBLISH, and may also use the reply, for which the cores of the subscribers must be held.
     publishes: bool,
     pub(super) counts_receivers: bool,
+    /// The channels of the calls whose reply it uses, each with the source of the command unless that is PUBLISH for certain.
+    counted: BTreeSet<(Source, Option<Source>)>,
 }
 
 impl Summary {
@@ -81,15 +108,25 @@ impl Summary {
         self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes
     }
 
+    /// The channels whose receivers a call with this ARGV may count.
+    pub(super) fn counted_channels(&self, argv: &[&[u8]]) -> impl Iterator<Item = &Source> {
+        let counted =
+            self.counted.iter().filter(|(_, command)| command.iter().all(|name| name.is_message(argv)));
+        counted.map(|(channel, _)| channel)
+    }
+
     fn add(&mut self, call: &[Argument<'_>], is_discarded: bool) {
         if !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name)) {
             self.publishes = true;
             self.counts_receivers |= !is_discarded;
         }
+        let counted =
+            |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, Source::of), command));
         let name = match call.first() {
-            Some(Argument::Literal(name)) if is_discarded && is_publish(name) => return,
+            Some(Argument::Literal(name)) if is_publish(name) => return self.counted.extend(counted(None)),
             Some(Argument::Literal(name)) => name,
-            Some(Argument::Element(number)) if is_discarded => {
+            Some(Argument::Element(number)) => {
+                self.counted.extend(counted(Some(Source::OfCommand(*number))));
                 return self.keys.extend([(Source::OfCommand(*number), Usage::UNKNOWN)]);
             }
             _ => return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]),
@@ -190,15 +227,9 @@ fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)
 /// The arguments that `spec` may take for keys.
 fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
     let Some((first, end, step)) = places(spec, call) else { return vec![Source::Unknown] };
-    let source = |(at, argument): (usize, &Argument<'_>)| match argument {
-        _ if at > end => None,
-        Argument::Keys => Some(Source::Declared(None)),
-        Argument::Unknowns => Some(Source::Unknown),
-        _ if at < first || !(at - first).is_multiple_of(step) => None,
-        Argument::Key(number) => Some(Source::Declared(*number)),
-        Argument::Literal(key) => Some(Source::Literal(key.to_vec())),
-        Argument::Element(number) => Some(Source::Element(*number)),
-        Argument::Integer(_) | Argument::Unknown => Some(Source::Unknown),
+    let is_key = |at: &usize| {
+        matches!(call[*at], Argument::Keys | Argument::Unknowns)
+            || *at >= first && (at - first).is_multiple_of(step)
     };
-    call.iter().enumerate().filter_map(source).collect()
+    (0..call.len()).take_while(|at| *at <= end).filter(is_key).map(|at| Source::of(&call[at])).collect()
 }

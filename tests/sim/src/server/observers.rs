@@ -277,6 +277,12 @@ async fn publish(
                 4 | 5 => format!("EVAL {} 1 {a} {channel} {message}", script("KEYS[1]")),
                 6 => format!("EVAL {} 2 {a} {b} {channel} {message}", script("KEYS[2]")),
                 7 => format!("EVAL {} 1 {{{a}}} {channel} {message}", script("KEYS[1]:sub(2,-2)")),
+                8 => {
+                    let counting = script("KEYS[1]")
+                        .replace("redis.call('PUB", "type(redis.call('PUB")
+                        .replace("[2])", "[2]))");
+                    format!("EVAL {counting} 1 {a} {channel} {message}")
+                }
                 _ => publish,
             };
             lines.extend(request.split(';').map(str::to_owned));

@@ -203,7 +203,7 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     }
     let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
     let names_its_keys = match command.run {
-        _ if script.is_some() => script <= Some(ScriptKeys::Declared),
+        _ if script.is_some() => script <= Some(ScriptKeys::Counting),
         Run::Data(_) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {
             command.flags & (ADMIN | WRITE) == 0
@@ -214,8 +214,12 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     if !names_its_keys {
         return CoreSet::ALL;
     }
-    let cores =
+    let mut cores =
         CoreSet::from_iter(keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]));
+    if script == Some(ScriptKeys::Counting) {
+        core.scripting
+            .each_counted_channel(command, args, |name| cores.extend(core.shared.subscribers(name)));
+    }
     if script == Some(ScriptKeys::Declared) { cores.lasting() } else { cores }
 }
 
