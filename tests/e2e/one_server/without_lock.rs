@@ -118,6 +118,11 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
             "EVAL \"return redis.call('SUNIONSTORE', KEYS[1], KEYS[2]) + #redis.call('ZUNION', 2, KEYS[1], KEYS[2])\" 2 {a}z {b}z",
             ":0",
         ),
+        (
+            "EVAL \"local to = table.remove(KEYS) return redis.call('SORT', KEYS[1], 'ALPHA', 'STORE', to)\" 2 c {a}*",
+            ":1",
+        ),
+        ("SORT c ALPHA STORE {b}*", ":1"),
         ("XGROUP CREATE {a}s g $ MKSTREAM;XGROUP CREATE {b}s g $ MKSTREAM", "+OK"),
     ] {
         expect(client, requests, reply);

@@ -1,7 +1,7 @@
 //! What a command does on the ingress, the port on which the cores of a process act as one server.
 
 use crate::args::Args;
-use crate::table::{BLOCKING, Command, Group, WRITE};
+use crate::table::{BLOCKING, Command, Group, SORT_STORE, WRITE};
 
 /// How a command runs on the ingress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -196,7 +196,10 @@ impl Command {
     #[inline]
     pub fn has_patterns(&self, args: &Args<'_>) -> bool {
         matches!(self.cross_core, CrossCore::Lend(Lend::Patterns))
-            && args[2..].iter().any(|word| word.contains(&b'*'))
+            && SORT_STORE.options(args).any(|at| {
+                (args.is(at, "by") || args.is(at, "get"))
+                    && args.get(at + 1).is_some_and(|word| word.contains(&b'*'))
+            })
     }
 
     /// Whether this call may wait for a key. The commands of streams do so only with BLOCK.

@@ -7,7 +7,9 @@ use crate::table::*;
 
 const MIGRATE_KEYS: Keyword =
     Keyword { word: "KEYS", from: 6, values: &[("auth", 1), ("auth2", 2)], shown_from: Some(-2) };
-const SORT_STORE: Keyword = Keyword {
+
+/// The option STORE of SORT.
+pub const SORT_STORE: Keyword = Keyword {
     word: "STORE",
     from: 2,
     values: &[("limit", 2), ("by", 1), ("get", 1), ("store", 1)],

@@ -79,7 +79,7 @@ pub struct Keyword {
 
 impl Keyword {
     /// The positions of all options in `args`.
-    fn options<'a>(&self, args: &'a Args<'_>) -> impl Iterator<Item = usize> + 'a {
+    pub(super) fn options<'a>(&self, args: &'a Args<'_>) -> impl Iterator<Item = usize> + 'a {
         let values = self.values;
         let after = move |at: &usize| {
             let own = values.iter().find(|(name, _)| args.is(*at, name));

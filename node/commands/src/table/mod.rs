@@ -38,6 +38,7 @@ mod users;
 
 pub use acl::*;
 pub use cross_core::*;
+pub use generic::SORT_STORE;
 pub use keys::{
     ACCESS, Begin, DELETE, Find, INSERT, KEY_FLAG_NAMES, KeyError, KeyFlags, KeySpec, Keyword, NOT_KEY,
     UPDATE, first_key,

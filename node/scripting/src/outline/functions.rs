@@ -53,6 +53,9 @@ impl<'a> Reader<'_, 'a> {
             (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
             (Value::Inspect, [Value::Table(..), others @ ..]) => _ = self.escape_all(others)?,
             (Value::Insert, [table, value]) => self.insert(*table, *value)?,
+            (Value::Remove, [Value::Table(table, site), ..]) if *table != Table::Argv => {
+                return self.remove(*table, *site);
+            }
             (Value::Closure(closure), _) => self.enter(closure, values)?,
             (Value::Pcall, [function, values @ ..]) if *function != Value::Pcall => {
                 let results = self.apply(*function, values)?;

@@ -401,6 +401,7 @@ impl<'a> Reader<'_, 'a> {
                     (Value::Table(table, _), _) => table.element(UNKNOWN),
                     (Value::TableLibrary, "getn") => Value::Getn,
                     (Value::TableLibrary, "insert") => Value::Insert,
+                    (Value::TableLibrary, "remove") => Value::Remove,
                     (Value::TableLibrary, "concat") => Value::Inspect,
                     // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
                     (Value::TableLibrary, "unpack") => Value::Unpack,

@@ -41,6 +41,7 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
         ("local function f(name, _, k) redis.call(name, k) end f('ttl', unpack(KEYS))", "ttl K"),
         ("local function f(k) if redis.call('lpop', k) then f(k) end end f(KEYS[1])", "lpop K"),
         ("local function f(k) pcall(redis.call, 'ttl', k) end pcall(f, KEYS[1])", "ttl K"),
+        ("local k = table.remove(KEYS, 1) redis.call('sunionstore', k, unpack(KEYS))", "sunionstore K K*"),
         ("table.remove(ARGV, 1) redis.call('set', KEYS[table.getn(KEYS)], ARGV[1])", "set K ?"),
         (
             "local f, t = nil, {} function f() t.g() end function t.g() redis.call('ttl', KEYS[1]) end",
@@ -128,6 +129,8 @@ fn a_table_that_may_have_changed_has_no_keys() {
         "local t = {} t[1], KEYS[1] = 1, 'x'",
         "(KEYS)[1] = 'x'",
         "table.insert(KEYS, 1, 'x')",
+        "table.remove(KEYS) KEYS[1] = 'x'",
+        "KEYS[1] = 'x' table.remove(KEYS)",
         "pcall(rawset, KEYS, 1, 'x')",
         "local t = {KEYS}",
         "local t = {[KEYS] = 1}",
@@ -146,6 +149,12 @@ fn a_table_that_may_have_changed_has_no_keys() {
         let code = format!("while true do redis.call('get', KEYS[1]); {code} end");
         assert_eq!(outline(&code).as_deref(), Some("get ?"), "{code}");
     }
+}
+
+#[test]
+fn keys_lose_their_numbers_if_one_is_removed() {
+    let outline = read(b"while redis.call('get', KEYS[1]) do table.remove(KEYS, 1) end", None).unwrap();
+    assert_eq!(outline.calls, [[Argument::Literal(b"get"), Argument::Key(None)]]);
 }
 
 #[test]

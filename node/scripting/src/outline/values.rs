@@ -35,6 +35,7 @@ pub(super) enum Value<'a> {
     TableLibrary,
     Getn,
     Insert,
+    Remove,
     /// A function that neither changes nor keeps a table, such as `type`.
     Inspect,
 }
@@ -46,7 +47,7 @@ pub(super) enum Table {
     Argv,
     /// The script has made it of elements of KEYS.
     SomeKeys,
-    /// It begins empty in each call, and the script adds only such elements. No other kind of table may change.
+    /// It begins empty in each call, and the script adds only such elements. No other kind of table may grow.
     Collected,
 }
 
@@ -132,7 +133,20 @@ impl<'a> Reader<'_, 'a> {
     }
 
     pub(super) fn table_at(&self, table: Table, site: Site) -> Value<'a> {
-        if self.widened.contains_key(&site) { UNKNOWN } else { Value::Table(table, site) }
+        match self.widened.get(&site) {
+            None => Value::Table(table, site),
+            Some(elements) if *elements == KEY => Value::Table(Table::SomeKeys, site),
+            Some(_) => UNKNOWN,
+        }
+    }
+
+    /// `table.remove` on a table of keys. The others stay keys, but have other numbers.
+    pub(super) fn remove(&mut self, table: Table, site: Site) -> Option<Value<'a>> {
+        if table == Table::Keys {
+            self.widen(site, KEY)?;
+        }
+        // An empty table gives no value at all.
+        Some(Value::Plain(Keys))
     }
 
     /// Whether a variable or a table that is created now may still be there in a later call.

@@ -141,13 +141,15 @@ impl Summary {
             self.keys
                 .insert((Source::All, if command.name == "swapdb" { Usage::SWAP } else { Usage::UNKNOWN }));
         }
-        let is_plain_sort = command.reads_unnamed_keys() && call.len() > 1 && has_no_further_key(call);
+        let is_plain_sort = command.reads_unnamed_keys() && has_no_pattern(call);
         if command.reads_unnamed_keys() && !is_plain_sort {
             self.keys.insert((Source::Pattern, Usage::PATTERN));
         }
         let rows = command.subcommands.iter().chain([&**command]);
         for row in rows.filter(|row| !row.has(table::PUBSUB)) {
-            for spec in if is_plain_sort { &row.keys[..1] } else { row.keys } {
+            for spec in
+                row.keys.iter().filter(|spec| !(is_plain_sort && matches!(spec.begin, Begin::Unknown)))
+            {
                 let usage = Usage {
                     writes: row.has(table::WRITE) && row.changes_key(spec.flags),
                     joins: matches!(row.cross_core, CrossCore::Lend(_)),
@@ -167,29 +169,46 @@ fn stays_with_its_keys(command: CommandRef) -> bool {
     }
 }
 
-/// Whether the text shows all options of a SORT, and they have neither a pattern nor STORE.
-fn has_no_further_key(call: &[Argument<'_>]) -> bool {
-    !matches!(call[1], Argument::Keys | Argument::Unknowns)
-        && call[2..].iter().all(|option| match option {
-            Argument::Literal(word) => !word.contains(&b'*') && !word.eq_ignore_ascii_case(b"store"),
-            option => matches!(option, Argument::Integer(_)),
-        })
+/// Whether the text shows that a SORT has no pattern for keys.
+fn has_no_pattern(call: &[Argument<'_>]) -> bool {
+    let is_plain = |value: &Argument<'_>| matches!(value, Argument::Literal(word) if !word.contains(&b'*'));
+    ["by", "get"].into_iter().all(|word| {
+        values_of(Keyword { word, ..table::SORT_STORE }, call)
+            .is_some_and(|values| values.iter().all(is_plain))
+    })
 }
 
 fn is_publish(name: &[u8]) -> bool {
     table::find_called(name).is_some_and(|command| matches!(command.run, Run::Server(ServerCommand::Publish)))
 }
 
-/// The place of the argument after `keyword`, if the text shows all options up to that one.
+fn has_known_len(call: &[Argument<'_>]) -> bool {
+    !matches!(call.last(), Some(Argument::Keys | Argument::Unknowns))
+}
+
+/// The place of the argument after `keyword`, which is beyond the end if that is missing. `None` unless the text shows all
+/// options up to there.
 fn after_keyword(keyword: Keyword, call: &[Argument<'_>]) -> Option<usize> {
     let mut at = keyword.from;
-    loop {
-        let Argument::Literal(word) = call.get(at)? else { return None };
+    while let Some(option) = call.get(at) {
+        let Argument::Literal(word) = option else { return None };
         let is = |name: &str| word.eq_ignore_ascii_case(name.as_bytes());
         if is(keyword.word) {
             return Some(at + 1);
         }
         at += 1 + keyword.values.iter().find(|(name, _)| is(name)).map_or(0, |(_, count)| *count);
+    }
+    has_known_len(call).then_some(at)
+}
+
+/// All values that a call gives to the option `keyword`, if the text shows all its options.
+fn values_of<'a>(mut keyword: Keyword, call: &[Argument<'a>]) -> Option<Vec<Argument<'a>>> {
+    let mut values = Vec::new();
+    loop {
+        let at = after_keyword(keyword, call)?;
+        let Some(value) = call.get(at) else { return Some(values) };
+        values.push(*value);
+        keyword.from = at + 1;
     }
 }
 
@@ -200,12 +219,11 @@ fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)
         Begin::Rest(keyword) => after_keyword(keyword, call)?,
         _ => return None,
     };
-    let has_known_len = !matches!(call.last(), Some(Argument::Keys | Argument::Unknowns));
     match spec.find {
-        Find::Range { step, limit: limit @ 2.., .. } if has_known_len => {
+        Find::Range { step, limit: limit @ 2.., .. } if has_known_len(call) => {
             Some((begin, begin + (call.len().saturating_sub(begin) / limit).saturating_sub(1), step))
         }
-        Find::Range { last: last @ ..0, step, .. } if has_known_len => {
+        Find::Range { last: last @ ..0, step, .. } if has_known_len(call) => {
             Some((begin, call.len().saturating_sub(last.unsigned_abs() as usize), step))
         }
         Find::Range { last, step, .. } => {
@@ -226,6 +244,11 @@ fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)
 
 /// The arguments that `spec` may take for keys.
 fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
+    if let Begin::Value(keyword, _) = spec.begin
+        && let Some(values) = values_of(keyword, call)
+    {
+        return values.iter().map(Source::of).collect();
+    }
     let Some((first, end, step)) = places(spec, call) else { return vec![Source::Unknown] };
     let is_key = |at: &usize| {
         matches!(call[*at], Argument::Keys | Argument::Unknowns)
