@@ -29,6 +29,18 @@ fn a_script_takes_the_lock_only_once_it_has_left_its_tag() {
 }
 
 #[test]
+fn a_key_that_is_the_tag_of_another_shares_that_tag() {
+    let server = Server::start(4, &TAGGED);
+    let client = &mut server.client_on(1);
+    let sha = client.call(&["SCRIPT", "LOAD", COUNT]).text();
+    for (keys, locks) in [("a {a}n", 0), ("{a}n a", 0), ("a a", 1), ("b {a}n", 1)] {
+        let before = lock_count(client);
+        expect(client, &format!("EVALSHA {sha} 2 {keys} {{a}} 0"), ":");
+        assert_eq!(lock_count(client) - before, locks, "{keys}");
+    }
+}
+
+#[test]
 fn subcommands_on_keys_and_a_plain_sort_take_no_lock() {
     let server = Server::start(4, &TAGGED);
     let client = &mut server.client_on(1);

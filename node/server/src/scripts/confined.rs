@@ -6,7 +6,7 @@
 //! The core of the client has the proof, and the owner of the keys runs the call. So the call of a confined script takes a
 //! *warrant* along: the text of the script, or for a function the digest of the libraries, which the owner's gate must show.
 
-use base::key_slot;
+use base::hash_tag;
 use bytes::Bytes;
 use commands::Args;
 use commands::table::{CommandRef, Run, ServerCommand};
@@ -15,7 +15,7 @@ use scripting::Flags;
 
 use crate::scripts::Scripting;
 use crate::scripts::prepare::{Code, is_function};
-use crate::scripts::reach::has_tag;
+use crate::scripts::reach::common_tag;
 use crate::scripts::summary::{Source, Summary};
 
 /// What is known of the keys of a call.
@@ -159,15 +159,13 @@ fn keys_and_argv<'a>(args: &'a Args<'_>) -> Option<[&'a [&'a [u8]]; 2]> {
 
 /// Whether all keys that a call or the text of its script names have one hash tag.
 fn has_one_tag(summary: &Summary, keys: &[&[u8]], argv: &[&[u8]]) -> bool {
-    let Some(first) = keys.first() else { return false };
-    let named = summary.keys.iter().filter_map(|(source, _)| match source {
+    let mut named = summary.keys.iter().filter_map(|(source, _)| match source {
         Source::Literal(key) => Some(&key[..]),
         // An empty argument stands for a key that this call does not need.
         Source::Element(number) => argv.get(*number as usize - 1).copied().filter(|key| !key.is_empty()),
         _ => None,
     });
-    let slot = key_slot(first);
-    keys.iter().copied().chain(named).all(|key| has_tag(key) && key_slot(key) == slot)
+    common_tag(keys).is_some_and(|tag| named.all(|key| hash_tag(key) == tag))
 }
 
 #[cfg(test)]

@@ -38,8 +38,14 @@ pub struct Reach {
     is_assumed: bool,
 }
 
-pub(super) fn has_tag(key: &[u8]) -> bool {
+fn has_tag(key: &[u8]) -> bool {
     hash_tag(key).len() < key.len()
+}
+
+/// The hash tag of all `keys`. Some of them may be just the tag: Redisson adds `{name}:timeout` to the key `name`.
+pub(super) fn common_tag<'a>(keys: &[&'a [u8]]) -> Option<&'a [u8]> {
+    let tag = hash_tag(keys.iter().find(|key| has_tag(key))?);
+    keys.iter().all(|key| hash_tag(key) == tag).then_some(tag)
 }
 
 impl Reach {
@@ -86,7 +92,8 @@ impl Reach {
 
     fn add_script(&mut self, code: &Code, keys: &[&[u8]], rest: &[&[u8]]) {
         let is_free = keys.is_empty() || code.has(Flags::ALLOW_CROSS_SLOT);
-        let stays = !is_free && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)));
+        let stays = !is_free
+            && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)) || common_tag(keys).is_some());
         for &(ref source, usage) in &Summary::of(code.text()).keys {
             match source {
                 Source::Declared(_) | Source::Literal(_) | Source::Element(_) => {
