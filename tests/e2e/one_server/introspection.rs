@@ -120,3 +120,15 @@ fn debug_object_has_the_serialized_length_unless_it_must_be_fast() {
     assert!(client.line("DEBUG OBJECT large").text().contains(" serializedlength:600005 lru:"));
     assert!(client.line("DEBUG OBJECT small fast").text().contains(" encoding:embstr lru:"));
 }
+
+#[test]
+fn a_client_that_watches_keys_of_several_cores_counts_once() {
+    let server = Server::start(4, &[]);
+    let client = &mut server.client_on(0);
+    for (lines, count) in
+        [("WATCH a", "1"), ("WATCH b c d", "1"), ("UNWATCH", "0"), ("WATCH a b;MULTI;EXEC", "0")]
+    {
+        expect(client, lines, "");
+        assert_eq!(client.info("watching_clients"), count, "{lines}");
+    }
+}

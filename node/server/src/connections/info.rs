@@ -1,6 +1,7 @@
 //! The connections in INFO and MEMORY STATS.
 
 use crate::client::connection::Client;
+use crate::client::transaction::Transaction;
 use crate::connections::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::telemetry::Fields;
@@ -14,6 +15,8 @@ pub struct ClientTotals {
     replicas: u64,
     /// Number of clients that CLIENT PAUSE holds back, or that wait for the replicas of all cores.
     waiting: u64,
+    /// Number of clients that watch keys, on any cores.
+    watching: u64,
     /// Memory of the clients, in bytes.
     pub memory: u64,
     /// Memory of spare reply buffers, in bytes.
@@ -34,6 +37,8 @@ impl ClientTotals {
             totals.count += u64::from(!client.is_link() && !client.is_closed());
             totals.replicas += u64::from(client.is_replica() && !client.is_closed());
             totals.waiting += u64::from(client.counts_as_blocked());
+            let watches = |one: &Transaction| one.watches_here() || !one.watched_siblings().is_empty();
+            totals.watching += u64::from(client.transaction().is_some_and(watches));
             totals.memory += memory_of(core, client) as u64;
             totals.longest_input = totals.longest_input.max(client.input_len() as u64);
             totals.longest_output = totals.longest_output.max(client.unsent() as u64);
@@ -45,6 +50,11 @@ impl ClientTotals {
 /// The number of clients.
 pub fn add_connected(totals: &ClientTotals, fields: &mut Fields) {
     fields.sum("connected_clients", totals.count - totals.replicas);
+}
+
+/// The number of clients that watch keys.
+pub fn add_watching(totals: &ClientTotals, fields: &mut Fields) {
+    fields.sum("watching_clients", totals.watching);
 }
 
 /// The limit, the largest buffers and the number of clients that wait.

@@ -25,11 +25,6 @@ use crate::telemetry::Fields;
 const SAMPLE_KEYS: usize = 8192;
 
 impl Watch {
-    /// The number of clients that watch keys.
-    pub fn add_watching_clients(&self, fields: &mut Fields) {
-        fields.sum("watching_clients", self.sessions());
-    }
-
     /// The number of watched keys.
     pub fn add_watched_keys(&self, fields: &mut Fields) {
         fields.sum("total_watched_keys", self.len());

@@ -84,11 +84,6 @@ impl Watch {
         self.by_session.get(&session).map_or(0, |watched| watched.bytes)
     }
 
-    /// The number of clients that watch keys.
-    pub fn sessions(&self) -> usize {
-        self.by_session.len()
-    }
-
     /// `session` watches `key`.
     pub fn add(&mut self, session: SessionId, key: WatchedKey) {
         let watchers = self.by_key.entry(key.key.clone()).or_default();

@@ -215,7 +215,7 @@ fn add_clients(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
     connections::info::add_usage(core, totals, fields);
     core.tracking.add_clients(fields);
     core.pubsub.add_clients(fields);
-    core.watch.add_watching_clients(fields);
+    connections::info::add_watching(totals, fields);
     core.blocked.add_timeouts(fields);
     core.watch.add_watched_keys(fields);
     core.blocked.add_keys(fields);
