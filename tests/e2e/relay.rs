@@ -207,18 +207,27 @@ fn a_worker_behind_a_silent_member_takes_no_job_and_a_minority_refuses() {
 }
 
 #[test]
-fn the_jobs_of_workers_behind_a_silent_member_go_back_into_full_memory() {
-    let (master, [silent, _other]) = group(SYNCHRONOUS);
-    let mut workers = [(); 8].map(|()| silent.client("PING"));
-    workers.iter_mut().for_each(|worker| send(worker, "BRPOP a b 0"));
-    master.await_field("blocked_clients", "8");
-    silent.process.freeze();
-    let mut client = master.client("CONFIG SET synchronous-replication-timeout 2000");
-    expect(&mut client, "MULTI;LPUSH a 1 2 3 4;LPUSH b 5 6 7 8;CONFIG SET maxmemory 1;EXEC", "*[:4, :4");
-    wait_until("all jobs are back", || {
-        ["LLEN a", "LLEN b"].map(|line| client.line(line)) == [4; 2].map(Value::Integer)
-    });
-    expect(&mut client, "LPUSH a 9", "-OOM");
+fn the_jobs_of_workers_behind_a_silent_member_go_back_although_writes_are_refused() {
+    for (limit, error) in [("maxmemory 1", "-OOM"), ("min-replicas-to-write 2", "-NOREPLICAS")] {
+        let (master, [silent, _other]) = group(SYNCHRONOUS);
+        let mut workers = [(); 8].map(|()| silent.client("PING"));
+        workers.iter_mut().for_each(|worker| send(worker, "BRPOP a b 0"));
+        master.await_field("blocked_clients", "8");
+        silent.process.freeze();
+        let mut producer = master.client("CONFIG SET synchronous-replication-timeout 2000");
+        send(&mut producer, &format!("MULTI;LPUSH a 1 2 3 4;LPUSH b 5 6 7 8;CONFIG SET {limit};EXEC"));
+        for key in ["a", "b"] {
+            wait_until("the jobs are back", || {
+                // A read that has seen the unconfirmed writes is closed.
+                let mut client = Client::connect(master.ingress);
+                send(&mut client, &format!("LLEN {key}"));
+                client.read() == Some(Value::Integer(4))
+            });
+        }
+        expect(&mut master.client("PING"), "LPUSH a 9", error);
+        silent.process.thaw();
+        assert!(workers.iter_mut().all(|worker| worker.read().is_none()));
+    }
 }
 
 #[test]

@@ -155,7 +155,7 @@ impl Client {
         self.activity.served_ms = now_ms;
         let mut plain = self.take_first_replies();
         if self.is_relayed() {
-            if self.undo_pop(&plain).is_some() {
+            if self.withholds(&plain) {
                 return;
             }
             self.put_in_frame(&mut plain);

@@ -38,7 +38,7 @@ impl Core {
                 Message::CloseClients(sessions) => {
                     for session in sessions {
                         if self.clients.is_current(session) {
-                            self.clients.close(session.index);
+                            self.clients.close_unconfirmed(session.index);
                         }
                     }
                 }

@@ -19,8 +19,10 @@ pub(in crate::client) struct Guest {
     member: NodeId,
     /// Its member has stopped answering since its last request.
     pub(super) is_cut_off: bool,
+    /// See [`Clients::close_unconfirmed`].
+    is_unconfirmed: bool,
     /// See [`Client::undo_pop`].
-    undoes_pop: bool,
+    pub(super) undoes_pop: bool,
     /// Its member serves reads.
     has_replica: bool,
     /// Its member is on this host.
@@ -39,6 +41,7 @@ impl Client {
         let guest = Guest {
             member,
             is_cut_off: false,
+            is_unconfirmed: false,
             undoes_pop: false,
             has_replica,
             is_local: self.is_local(),
@@ -90,17 +93,31 @@ impl Client {
         }
     }
 
+    /// Whether `output`, which was just taken for a send, must not leave. The guest then closes.
+    pub(in crate::client) fn withholds(&mut self, output: &Reply) -> bool {
+        let is_unconfirmed = self.guest().is_some_and(|guest| guest.is_unconfirmed) && !output.is_empty();
+        let is_lost = is_unconfirmed || self.guest().is_some_and(|guest| guest.is_cut_off);
+        let is_undone = is_lost && self.undo_pop(output).is_some();
+        if is_unconfirmed && !is_undone {
+            self.shut();
+        }
+        is_unconfirmed || is_undone
+    }
+
+    /// The push that undoes its last command, if that is a blocking pop.
+    fn opposite_push(&self) -> Option<&'static [u8]> {
+        match self.last_command()?.name {
+            "blpop" => Some(b"LPUSH"),
+            "brpop" => Some(b"RPUSH"),
+            _ => None,
+        }
+    }
+
     /// If `output` has the element of a blocking pop that would reach nobody: has the guest push it back instead, and close.
     /// Otherwise each worker that waits behind a silent member would lose a job.
-    pub(in crate::client) fn undo_pop(&mut self, output: &Reply) -> Option<()> {
-        self.guest().filter(|guest| {
-            guest.is_cut_off && self.is_answered() && !self.has_input() && !self.is_waiting()
-        })?;
-        let push: &[u8] = match self.last_command()?.name {
-            "blpop" => b"LPUSH",
-            "brpop" => b"RPUSH",
-            _ => return None,
-        };
+    fn undo_pop(&mut self, output: &Reply) -> Option<()> {
+        let push =
+            self.opposite_push().filter(|_| self.is_answered() && !self.has_input() && !self.is_waiting())?;
         let (mut bytes, mut request) = (Vec::new(), Vec::new());
         output.copy_to(&mut bytes);
         let reply = ParsedReply::of(&bytes).filter(|reply| reply.raw().len() == bytes.len())?;
@@ -156,14 +173,47 @@ impl Client {
 }
 
 impl Clients {
+    /// Closes a client whose replies the replicas will not confirm. A relayed worker stays until its reply is here, to push
+    /// its job back.
+    pub fn close_unconfirmed(&mut self, index: u32) {
+        let worker =
+            self.get_mut(index).filter(|client| client.opposite_push().is_some() && client.sending.is_none());
+        match worker.and_then(|client| client.relayed.as_deref_mut()) {
+            Some(Relayed::Guest(guest)) => guest.is_unconfirmed = true,
+            _ => self.close(index),
+        }
+    }
+
     /// Notes that `member` has stopped answering, or answers again.
     pub fn set_guests_cut_off(&mut self, member: NodeId, is_cut_off: bool) {
-        for client in self.table.iter_mut().filter(|client| is_cut_off || client.closing == Closing::No) {
+        for client in self.table.iter_mut() {
             if let Some(Relayed::Guest(guest)) = client.relayed.as_deref_mut()
                 && guest.member == member
             {
                 guest.is_cut_off = is_cut_off;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::Core;
+
+    #[test]
+    fn a_worker_that_pushes_its_job_back_runs_nothing_else() {
+        let core = &mut Core::for_test();
+        let (worker, other, member) = (core.connect(), core.connect(), core.cluster.myself().id);
+        core.clients.get_mut(worker).unwrap().become_guest(member, "", "", false);
+        core.request(other, "RPUSH a job");
+        assert_eq!(core.request(worker, "BRPOP a 0"), "*2 $1 a $3 job");
+        core.clients.close_unconfirmed(worker);
+        let reply = Reply::from_encoded(b"*2\r\n$1\r\na\r\n$3\r\njob\r\n".to_vec(), Proto::Resp2);
+        assert!(core.clients.get_mut(worker).unwrap().withholds(&reply));
+        core.request(worker, "RPUSH a unchecked");
+        core.clients.queue_flush(worker);
+        core.resume_clients();
+        assert_eq!(core.request(other, "LRANGE a 0 -1"), "*1 $3 job");
     }
 }

@@ -159,8 +159,8 @@ impl Clients {
     /// Passes on what was received `from` one of the three. Returns false if the bytes belong into its input instead.
     pub fn pass_on(&mut self, env: &Env, from: &mut Client, data: &[u8]) -> bool {
         if let Some(Relayed::Guest(guest)) = from.relayed.as_deref_mut() {
-            // Its last reply was taken back.
-            if guest.is_cut_off && from.closing != Closing::No {
+            // Its last reply was taken back, and nothing checks its requests any more.
+            if guest.undoes_pop {
                 return true;
             }
             (guest.received, guest.is_cut_off) = (guest.received + data.len() as u64, false);

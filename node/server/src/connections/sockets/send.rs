@@ -196,7 +196,7 @@ pub fn drop_unconfirmed_replies(core: &mut Core, unfinished: &[SessionId]) {
             && !client.is_master()
     };
     let own: Vec<u32> = core.clients.iter().filter(may_tell).map(Client::index).collect();
-    own.into_iter().for_each(|index| core.clients.close(index));
+    own.into_iter().for_each(|index| core.clients.close_unconfirmed(index));
     let mut others: BTreeMap<u16, Vec<SessionId>> = BTreeMap::new();
     for session in unfinished.iter().filter(|session| core.mesh.siblings().any(|core| core == session.core)) {
         others.entry(session.core).or_default().push(*session);
