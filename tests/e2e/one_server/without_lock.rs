@@ -328,3 +328,28 @@ fn a_key_does_not_expire_before_a_queued_transaction_that_keeps_it() {
         }
     });
 }
+
+#[test]
+fn a_transaction_that_holds_its_cores_sees_all_keys_of_one_expiry_or_none() {
+    let (server, is_over) = (Server::start(2, &[]), AtomicBool::new(false));
+    let (mut client, mut reader) = (server.client_on(0), server.client_on(1));
+    let mut replies = BTreeSet::new();
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            // Each script reads the clock, also while the transaction waits for this core.
+            let reads = ["EVAL \"redis.call('GET', KEYS[1])\" 1 a"; 50].join(";");
+            while !is_over.load(Ordering::Relaxed) {
+                expect(&mut reader, &reads, "null");
+            }
+        });
+        for round in 0..500 {
+            if round % 5 == 0 {
+                expect(&mut client, "MULTI;SET a 1 PX 1;SET b 1 PX 1;EXEC", "*[");
+            }
+            send(&mut client, "MULTI;EXISTS a b;COPY c d;EXEC");
+            replies.insert([(); 4].map(|()| next(&mut client))[3].clone());
+        }
+        is_over.store(true, Ordering::Relaxed);
+    });
+    assert!(replies.iter().all(|reply| reply == "*[:0, :0]" || reply == "*[:2, :0]"), "{replies:?}");
+}

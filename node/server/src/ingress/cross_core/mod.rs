@@ -239,6 +239,8 @@ pub(super) fn admit_command(
 /// Holds the cores of a request that has the lock on only some. Returns false if it has missed one.
 fn hold_cores(core: &mut Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     let mut has_all = core.reach(&core.claimed_cores());
+    // These cores may have expired keys until now.
+    core.update_clock();
     // While this core waited, a client may have subscribed, or replaced a function.
     each_command(client, command, args, |command, args| {
         if has_all && (is_message(command) || command.is_script()) {
