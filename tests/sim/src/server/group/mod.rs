@@ -64,6 +64,11 @@ pub fn note_end(world: &'static World, machine: usize, how: Ending) {
         world.group.replaces.set(None);
         world.machines[machine].host.lose_files(|path| !path.ends_with("group.conf.lock"));
     } else if setup.appendonly && setup.syncs_always && how != Ending::LostDisk {
+        // It has lost nothing, but cannot know that of the files which a full synchronization was replacing.
+        if world.machines[machine].host.files().iter().any(|(path, _)| path.ends_with(".outdated")) {
+            restarted.borrow_mut().insert(machine);
+            kernel::spawn(watch_recovery(world, machine));
+        }
         return;
     }
     restarted.borrow_mut().insert(machine);
