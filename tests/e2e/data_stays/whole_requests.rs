@@ -272,6 +272,7 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
         &format!("EVAL \"{pop}, ARGV[1], job)\" 1 {{a}} b"),
         &format!("EVAL \"{pop}, 'b', job)\" 1 {{a}}"),
         r#"EVAL "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[1] .. ':x')" 1 c"#,
+        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('incr', KEYS[1] .. ':x')" 2 c {c}y"#,
         r#"EVAL "return redis.call('rename', KEYS[1], 'b' .. 1)" 1 {a}"#,
     ] {
         expect(&mut client, request, "-CROSSSLOT With synchronous-replication");

@@ -9,6 +9,7 @@ use base::{Slot, hash_tag, key_slot};
 use cluster::Cluster;
 use commands::table::{self, CommandRef, CrossCore};
 use commands::{Args, CommandResult, Error};
+use config::ParallelScripts;
 use scripting::Flags;
 
 use crate::client::transaction::Queued;
@@ -34,6 +35,8 @@ struct Access {
 pub struct Reach {
     accesses: Vec<Access>,
     is_cross_core: bool,
+    /// `ingress-parallel-scripts` is `tagged`.
+    expects_tags: bool,
     /// Some of the slots are only assumed.
     is_assumed: bool,
 }
@@ -56,7 +59,8 @@ impl Reach {
     }
 
     pub fn of_queue(core: &mut Core, queue: &[Queued]) -> Reach {
-        let mut reach = Reach { is_cross_core: core.coordinator.is_open(), ..Reach::default() };
+        let expects_tags = core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Tagged;
+        let mut reach = Reach { is_cross_core: core.coordinator.is_open(), expects_tags, ..Reach::default() };
         queue.iter().for_each(|queued| reach.add(core, queued.command, &Args::new(&queued.words())));
         reach
     }
@@ -92,8 +96,9 @@ impl Reach {
 
     fn add_script(&mut self, code: &Code, keys: &[&[u8]], rest: &[&[u8]]) {
         let is_free = keys.is_empty() || code.has(Flags::ALLOW_CROSS_SLOT);
-        let stays = !is_free
-            && (!self.is_cross_core || keys.iter().all(|key| has_tag(key)) || common_tag(keys).is_some());
+        // A name that is built from a key without a tag is in another slot, so only `tagged` takes that risk.
+        let has_tags = keys.iter().all(|key| has_tag(key)) || self.expects_tags && common_tag(keys).is_some();
+        let stays = !is_free && (!self.is_cross_core || has_tags);
         for &(ref source, usage) in &Summary::of(code.text()).keys {
             match source {
                 Source::Declared(_) | Source::Literal(_) | Source::Element(_) => {
