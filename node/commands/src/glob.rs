@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(slot("a{tag}?"), Some(key_slot(b"tag")));
         assert_eq!(slot("plain"), Some(key_slot(b"plain")));
         assert_eq!(slot("{}plain"), Some(key_slot(b"{}plain")));
-        for open in ["*", "a*{tag}", "{t?g}", "{}{tag}*", r"\{tag}"] {
+        for open in ["*", "a*{tag}", "{t?g}", "{}{tag}*", r"\{tag}", r"{a\}*", "[{a}]*"] {
             assert_eq!(slot(open), None, "{open}");
         }
     }

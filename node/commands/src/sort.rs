@@ -8,7 +8,6 @@
 
 use std::cmp::Ordering;
 
-use base::{Slot, key_slot};
 use resp::parse_double;
 use store::types::list::Side;
 use store::types::listpack::Item;
@@ -20,6 +19,7 @@ use crate::ctx::{Ctx, Origin};
 use crate::db::{Db, Expire};
 use crate::effects::{Class, CommandResult};
 use crate::error::{Error, SYNTAX, WRONG_TYPE};
+use crate::glob::pattern_slot;
 
 const BY_DENIED: Error = Error::new(
     "ERR BY option of SORT denied in Cluster mode when keys formed by the pattern may be in different slots.",
@@ -70,16 +70,6 @@ impl<'a> Pattern<'a> {
             None => entry.string().map(|value| value.to_cow().into_owned()),
         }
     }
-}
-
-/// The slot of all keys that a pattern can produce, or `None` if they may be in different slots.
-fn pattern_slot(pattern: &[u8]) -> Option<Slot> {
-    let is_wild = |byte: &u8| matches!(byte, b'*' | b'?' | b'[' | b'\\');
-    let Some(wild) = pattern.iter().position(is_wild) else { return Some(key_slot(pattern)) };
-    let fixed = &pattern[..wild];
-    let open = fixed.iter().position(|byte| *byte == b'{')?;
-    let tag_len = fixed[open + 1..].iter().position(|byte| *byte == b'}')?;
-    (tag_len > 0).then(|| key_slot(pattern))
 }
 
 /// The options after the key.
@@ -350,20 +340,4 @@ fn sorted(
 fn number(text: &[u8]) -> Result<f64, Error> {
     // Redis reads a weight as a C string.
     parse_double(text.split(|byte| *byte == 0).next().unwrap_or(text)).ok_or(NOT_A_WEIGHT)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn patterns_of_one_slot() {
-        let slot = Some(key_slot(b"a"));
-        for pattern in ["{a}w_*", "{a}*->f", "x{a}?", "{a}"] {
-            assert_eq!(pattern_slot(pattern.as_bytes()), slot, "{pattern}");
-        }
-        for pattern in ["w_*", "*{a}", "{a*}", "{}*{a}", "{a\\}*", "[{a}]*"] {
-            assert_eq!(pattern_slot(pattern.as_bytes()), None, "{pattern}");
-        }
-    }
 }
