@@ -14,15 +14,30 @@ use crate::client::permissions::Login;
 use crate::client::relayed::{Relayed, frame};
 use crate::client::wait::Wait;
 
+/// What becomes of the next reply of a guest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Delivery {
+    Usual,
+    /// It may reach nobody: the member has stopped answering since the last request.
+    CutOff,
+    /// It must not leave; see [`Clients::close_unconfirmed`].
+    Unconfirmed,
+    /// It was turned into a push; see [`Client::undo_pop`].
+    Undone,
+}
+
+impl Delivery {
+    pub(super) fn set_cut_off(&mut self, is_cut_off: bool) {
+        if *self <= Delivery::CutOff {
+            *self = if is_cut_off { Delivery::CutOff } else { Delivery::Usual };
+        }
+    }
+}
+
 /// What the master knows of its link.
 pub(in crate::client) struct Guest {
     member: NodeId,
-    /// Its member has stopped answering since its last request.
-    pub(super) is_cut_off: bool,
-    /// See [`Clients::close_unconfirmed`].
-    is_unconfirmed: bool,
-    /// See [`Client::undo_pop`].
-    pub(super) undoes_pop: bool,
+    pub(super) delivery: Delivery,
     /// Its member serves reads.
     has_replica: bool,
     /// Its member is on this host.
@@ -40,9 +55,7 @@ impl Client {
     pub fn become_guest(&mut self, member: NodeId, peer: &str, local: &str, has_replica: bool) {
         let guest = Guest {
             member,
-            is_cut_off: false,
-            is_unconfirmed: false,
-            undoes_pop: false,
+            delivery: Delivery::Usual,
             has_replica,
             is_local: self.is_local(),
             received: 0,
@@ -81,7 +94,12 @@ impl Client {
     /// Whether its request pushes back what it has popped. To refuse that would lose the element.
     #[inline]
     pub fn undoes_pop(&self) -> bool {
-        self.guest().is_some_and(|guest| guest.undoes_pop)
+        self.delivery() == Delivery::Undone
+    }
+
+    #[inline]
+    fn delivery(&self) -> Delivery {
+        self.guest().map_or(Delivery::Usual, |guest| guest.delivery)
     }
 
     /// Sends its requests back to its member, and all that are still to come.
@@ -95,18 +113,19 @@ impl Client {
 
     /// Whether `output`, which was just taken for a send, must not leave. The guest then closes.
     pub(in crate::client) fn withholds(&mut self, output: &Reply) -> bool {
-        let is_unconfirmed = self.guest().is_some_and(|guest| guest.is_unconfirmed) && !output.is_empty();
-        let is_lost = is_unconfirmed || self.guest().is_some_and(|guest| guest.is_cut_off);
-        let is_undone = is_lost && self.undo_pop(output).is_some();
-        if is_unconfirmed && !is_undone {
+        if self.delivery() == Delivery::Usual || output.is_empty() {
+            return false;
+        }
+        if self.undo_pop(output).is_none() && self.delivery() == Delivery::Unconfirmed {
             self.shut();
         }
-        is_unconfirmed || is_undone
+        self.delivery() != Delivery::CutOff
     }
 
-    /// The push that undoes its last command, if that is a blocking pop.
+    /// The push that undoes its last command, if that is a blocking pop. After CLIENT REPLY, the last reply may be that of
+    /// another command.
     fn opposite_push(&self) -> Option<&'static [u8]> {
-        match self.last_command()?.name {
+        match self.last_command().filter(|_| !self.was_muted)?.name {
             "blpop" => Some(b"LPUSH"),
             "brpop" => Some(b"RPUSH"),
             _ => None,
@@ -125,7 +144,7 @@ impl Client {
             return None;
         };
         let Relayed::Guest(guest) = self.relayed.as_deref_mut()? else { return None };
-        guest.undoes_pop = true;
+        guest.delivery = Delivery::Undone;
         probe::mark(Mark::PopOfLostGuestIsUndone);
         resp::write_command(&mut request, [push, key, element].iter());
         self.append_input(&request);
@@ -179,7 +198,7 @@ impl Clients {
         let worker =
             self.get_mut(index).filter(|client| client.opposite_push().is_some() && client.sending.is_none());
         match worker.and_then(|client| client.relayed.as_deref_mut()) {
-            Some(Relayed::Guest(guest)) => guest.is_unconfirmed = true,
+            Some(Relayed::Guest(guest)) => guest.delivery = guest.delivery.max(Delivery::Unconfirmed),
             _ => self.close(index),
         }
     }
@@ -190,7 +209,7 @@ impl Clients {
             if let Some(Relayed::Guest(guest)) = client.relayed.as_deref_mut()
                 && guest.member == member
             {
-                guest.is_cut_off = is_cut_off;
+                guest.delivery.set_cut_off(is_cut_off);
             }
         }
     }
@@ -201,19 +220,34 @@ mod tests {
     use super::*;
     use crate::core::Core;
 
-    #[test]
-    fn a_worker_that_pushes_its_job_back_runs_nothing_else() {
+    /// The list `a` after a worker has sent `requests`, and its reply with a job of that list was not confirmed.
+    fn list_after(requests: &[&str]) -> String {
         let core = &mut Core::for_test();
         let (worker, other, member) = (core.connect(), core.connect(), core.cluster.myself().id);
         core.clients.get_mut(worker).unwrap().become_guest(member, "", "", false);
         core.request(other, "RPUSH a job");
-        assert_eq!(core.request(worker, "BRPOP a 0"), "*2 $1 a $3 job");
+        requests.iter().for_each(|request| drop(core.request(worker, request)));
         core.clients.close_unconfirmed(worker);
         let reply = Reply::from_encoded(b"*2\r\n$1\r\na\r\n$3\r\njob\r\n".to_vec(), Proto::Resp2);
-        assert!(core.clients.get_mut(worker).unwrap().withholds(&reply));
+        assert!(
+            core.clients.get_mut(worker).is_some_and(|client| client.is_closed() || client.withholds(&reply))
+        );
         core.request(worker, "RPUSH a unchecked");
         core.clients.queue_flush(worker);
         core.resume_clients();
-        assert_eq!(core.request(other, "LRANGE a 0 -1"), "*1 $3 job");
+        core.request(other, "LRANGE a 0 -1")
+    }
+
+    #[test]
+    fn a_worker_that_pushes_its_job_back_runs_nothing_else() {
+        assert_eq!(list_after(&["BRPOP a 0"]), "*1 $3 job");
+    }
+
+    #[test]
+    fn the_reply_of_another_command_is_not_pushed() {
+        assert_eq!(
+            list_after(&["RPUSH b a job", "LRANGE b 0 1", "CLIENT REPLY SKIP", "BRPOP b 0"]),
+            "*1 $3 job"
+        );
     }
 }

@@ -160,10 +160,11 @@ impl Clients {
     pub fn pass_on(&mut self, env: &Env, from: &mut Client, data: &[u8]) -> bool {
         if let Some(Relayed::Guest(guest)) = from.relayed.as_deref_mut() {
             // Its last reply was taken back, and nothing checks its requests any more.
-            if guest.undoes_pop {
+            if guest.delivery == guest::Delivery::Undone {
                 return true;
             }
-            (guest.received, guest.is_cut_off) = (guest.received + data.len() as u64, false);
+            guest.received += data.len() as u64;
+            guest.delivery.set_cut_off(false);
             return guest.replies_left.inspect(|_| append(&mut from.reply, data)).is_some();
         }
         let Some(mut to) = from.partner().and_then(|partner| self.take(partner)) else { return true };
