@@ -292,7 +292,7 @@ fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
         "EVAL \"redis.call('SET', 'c', 1) redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 0",
     );
     wait_until("the script has the lock", || server.process.log().contains("it has begun"));
-    send(&mut next_script, "EVAL \"return redis.call('GET', 'a')\" 0");
+    send(&mut next_script, "EVAL \"return redis.call('GET', 'a' .. '')\" 0");
     send(&mut late, "LMOVE a c LEFT LEFT");
     for _ in 0..20 {
         expect(&mut client, "RPUSH d job;LMOVE d a LEFT LEFT", "job");
@@ -352,4 +352,20 @@ fn a_transaction_that_holds_its_cores_sees_all_keys_of_one_expiry_or_none() {
         is_over.store(true, Ordering::Relaxed);
     });
     assert!(replies.iter().all(|reply| reply == "*[:0, :0]" || reply == "*[:2, :0]"), "{replies:?}");
+}
+
+#[test]
+fn a_client_that_waits_for_the_lock_misses_no_change_of_its_user() {
+    let server = Server::start(4, &["--busy-reply-threshold", "600000"]);
+    let ([mut caller, mut waiter], mut operator) =
+        ([0, 1].map(|core| server.client_on(core)), server.core(2));
+    expect(&mut waiter, "ACL SETUSER u on nopass +@all ~*;AUTH u any", "+OK");
+    let step = |name| format!("redis.log(redis.LOG_WARNING, '{name}') for _ = 1, 5e7 do end");
+    send(&mut caller, &format!("EVAL \"{} {} redis.call('DBSIZE')\" 0", step("step one"), step("step two")));
+    wait_until("the script runs", || server.process.log().contains("step one"));
+    send(&mut waiter, "CLIENT PAUSE 0");
+    wait_until("it has gone on", || server.process.log().contains("step two"));
+    expect(&mut operator, "ACL SETUSER u -incr", "+OK");
+    assert_eq!(next(&mut waiter), "+OK");
+    expect(&mut waiter, "INCR a", "-NOPERM");
 }

@@ -201,6 +201,22 @@ pub fn adopt_users(core: &mut Core, running: Option<&mut Client>) {
     SharedUsers::release(before);
 }
 
+/// Runs `request` for a client that is not in the table. While it waits for the coordinator lock, the jobs of siblings can bring
+/// newer users, which the client gets afterwards.
+#[inline(always)]
+pub fn with_later_users<R>(
+    core: &mut Core,
+    client: &mut Client,
+    request: impl FnOnce(&mut Core, &mut Client) -> R,
+) -> R {
+    let version = core.access.users_version();
+    let result = request(core, client);
+    if version != core.access.users_version() && !refresh_user(core, client, core.access.users()) {
+        client.close_after_reply();
+    }
+    result
+}
+
 /// Updates a client's user. Returns whether the client may stay connected.
 fn refresh_user(core: &Core, client: &mut Client, users: &Users) -> bool {
     let before = client.user();

@@ -107,7 +107,9 @@ pub fn resume_transaction(
     let session = caller.context.session;
     let is_own = session.core == core.env.index();
     if let Some(mut client) = is_own.then(|| core.clients.take(session)).flatten() {
-        let whole = run_rest(core, &mut client, caller, rest);
+        let whole = permissions::with_later_users(core, &mut client, |core, client| {
+            run_rest(core, client, caller, rest)
+        });
         write_deferred_pushes(core, &mut client);
         core.clients.put(client);
         return whole;
