@@ -99,6 +99,10 @@ marks! {
     ScriptLeavesSlot,
     /// Other requests run before such a script has the lock.
     ScriptIsInterrupted,
+    /// Such a script is in a transaction, which gets the lock without letting go of its cores.
+    TransactionTakesAllCores,
+    /// It has to let go of them.
+    TransactionIsInterrupted,
     /// It goes on waiting for a suspended script although a shutdown was requested.
     InterruptedScriptDelaysShutdown,
     /// A core runs its piece of a transaction that writes without the lock.

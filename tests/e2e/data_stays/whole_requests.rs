@@ -15,7 +15,7 @@ fn begin_transfer(server: &Server) -> Client {
     let mut caller = server.client_on(1);
     expect(&mut caller, "SET a 1;SET b 0", "+OK");
     let script = "redis.call('decr', KEYS[1]) redis.log(redis.LOG_WARNING, 'debited') \
-        for i = 1, 6e7 do end return redis.call('incr', 'b')";
+        for i = 1, 6e7 do end return redis.call('incr', 'b' .. '')";
     send(&mut caller, &format!("EVAL \"{script}\" 1 a"));
     wait_until("the script has written", || server.process.log().contains("debited"));
     caller

@@ -67,7 +67,9 @@ fn connections_whose_scripts_take_turns_gather_on_one_core() {
     let (mut clients, mut observer) = ([0, 1].map(|core| server.client_on(core)), server.client());
     wait_until("one has moved", || {
         for client in &mut clients {
-            (0..20).for_each(|_| expect(client, r#"EVAL "return redis.call('INCR', ARGV[1])" 2 a b c"#, ":"));
+            (0..20).for_each(|_| {
+                expect(client, r#"EVAL "return redis.call('INCR', ARGV[1] .. '')" 2 a b c"#, ":")
+            });
         }
         moves(&mut observer) == 1
     });

@@ -22,6 +22,7 @@ mod search;
 mod stream;
 mod tagged_scripts;
 mod transfers;
+mod undeclared_keys;
 mod unix_socket;
 mod waits;
 mod without_lock;

@@ -7,10 +7,10 @@ use kit::{Client, free_ports, wait_until};
 use super::without_lock::lock_count;
 use super::{Server, expect, next, send};
 
-const TAGGED: [&str; 4] = ["--ingress-parallel-scripts", "tagged", "--appendonly", "yes"];
+pub(super) const TAGGED: [&str; 4] = ["--ingress-parallel-scripts", "tagged", "--appendonly", "yes"];
 
 /// Counts its declared key, works for `ARGV[2]` rounds, and counts the key that begins with `ARGV[1]`.
-const COUNT: &str =
+pub(super) const COUNT: &str =
     "redis.call('INCR', KEYS[1]) for _ = 1, ARGV[2] do end return redis.call('INCR', ARGV[1] .. 'built')";
 
 #[test]
@@ -97,7 +97,7 @@ fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
 }
 
 /// A server on which an endless script holds the first two cores, with a client of the third.
-fn beside_endless_script(before: impl FnOnce(&Server)) -> (Server, [Client; 2]) {
+pub(super) fn beside_endless_script(before: impl FnOnce(&Server)) -> (Server, [Client; 2]) {
     let server =
         Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10", "--save", "3600 1"]].concat());
     let [mut caller, mut other] = [0, 2].map(|core| server.client_on(core));

@@ -12,7 +12,8 @@ use crate::dataset::digest;
 const ACCOUNTS: [&str; 6] = ["a", "b", "c", "d", "{b}saving", "f"];
 
 /// It declares no keys, so it finds each core in the middle of its work.
-const SCRIPT: &str = r#"EVAL "redis.call('decrby', ARGV[1], 7) return redis.call('incrby', ARGV[2], 7)" 0"#;
+const SCRIPT: &str =
+    r#"EVAL "redis.call('decrby', ARGV[1], 7) return redis.call('incrby', ARGV[2] .. '', 7)" 0"#;
 
 fn check_sum(client: &mut Client) {
     let reply = client.call(&[&["MGET"], &ACCOUNTS[..]].concat());

@@ -122,6 +122,16 @@ impl Claims {
         is_free
     }
 
+    /// Makes the granted claim of `owner` one on all cores, ahead of those that wait, if all other granted ones can pass it.
+    pub fn widen_to_all(&mut self, owner: u16) -> bool {
+        let is_free =
+            self.0.iter().all(|claim| claim.owner == owner || !claim.is_granted || claim.cores.is_brief());
+        for claim in self.0.iter_mut().filter(|claim| is_free && claim.owner == owner) {
+            (claim.reached, claim.cores) = (claim.cores, CoreSet::ALL);
+        }
+        is_free
+    }
+
     fn is_free_for(&self, owner: u16, cores: &CoreSet) -> bool {
         !self.0.iter().any(|claim| claim.is_granted && claim.owner != owner && claim.excludes(cores))
     }
@@ -210,6 +220,15 @@ mod tests {
         assert!(claims.ask(3, &CoreSet::from_iter([3])));
         assert!(!claims.widen(3, &CoreSet::from_iter([1])) && claims.widen(3, &CoreSet::from_iter([2])));
         assert_eq!([0, 3].map(|owner| end(claims, owner)), [vec![], vec![2]]);
+    }
+
+    #[test]
+    fn a_claim_grows_to_all_cores_only_beside_brief_ones() {
+        let (claims, set) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>);
+        assert!(claims.ask(0, &set([0, 1]).lasting()) && claims.ask(2, &set([2, 3]).lasting()));
+        assert!(claims.ask(4, &set([4, 5])) && !claims.ask(6, &set([6, 1])) && !claims.widen_to_all(0));
+        assert!(end(claims, 2).is_empty() && claims.widen_to_all(0));
+        assert!(passing(claims).is_empty() && !claims.reach(0, &set([0, 5])));
     }
 
     fn passing(claims: &mut Claims) -> Vec<u16> {

@@ -254,6 +254,11 @@ impl<T: Threads> CoordinatorLock<T> {
         self.claims().widen(me, cores)
     }
 
+    /// See [`Claims::widen_to_all`].
+    pub fn widen_to_all(&self, me: u16) -> bool {
+        self.claims().widen_to_all(me)
+    }
+
     /// With the lock on all cores: waits until no transaction that has passed this one uses `cores`. Only then does `me` have
     /// the lock on them. Returns whether it has waited.
     pub fn reach(&self, me: u16, cores: &CoreSet) -> bool {

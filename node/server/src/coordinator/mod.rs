@@ -164,6 +164,11 @@ impl Coordinator {
         self.ties_own_log = true;
     }
 
+    /// Whether the reply of a suspended script waits for the end of its transaction.
+    pub fn owes_commit(&self) -> bool {
+        self.commit.is_some()
+    }
+
     /// Whether this core runs the jobs of a sibling now.
     #[inline]
     pub fn is_held(&self) -> bool {

@@ -92,6 +92,15 @@ impl Core {
         is_free
     }
 
+    /// Gives the open transaction the lock on all cores, if it need not let go of its own for that.
+    pub fn widen_to_all(&mut self) -> bool {
+        let is_granted = self.env.process().coordinator_lock().widen_to_all(self.env.index());
+        if is_granted {
+            note_lock(self, &CoreSet::ALL);
+        }
+        is_granted
+    }
+
     /// Whether the open transaction may send jobs to `cores`, which must be distinct. If not, it has a [`Miss`].
     pub fn reach(&mut self, cores: &[u16]) -> bool {
         // A script that was suspended has let go of its cores, and can do nothing but wait for them.
@@ -236,7 +245,8 @@ impl Core {
         ties
     }
 
-    /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended.
+    /// Requests the commits for the entry `reply_seq` of a client when the suspended script has ended, and its cores are known.
+    /// Until then the entry must wait for one answer.
     pub fn request_commits_later(&mut self, session: SessionId, reply_seq: u32) {
         self.coordinator.commit = Some((session, reply_seq));
     }
@@ -267,14 +277,24 @@ impl Core {
 
     /// Ends a transaction whose script had been suspended.
     pub fn end_resumed_cross_core(&mut self) {
+        self.end_suspension();
+        if let Some((session, reply_seq)) = self.coordinator.commit.take() {
+            let missing = self.request_commits(session, reply_seq);
+            self.clients
+                .of_mut(session)
+                .into_iter()
+                .for_each(|client| client.expect_commits(reply_seq, missing + 1));
+            ingress::answer(self, session, reply_seq, &Reply::default());
+        }
+        self.end_cross_core(true);
+    }
+
+    /// Lets the process know that the script of this transaction is no longer suspended.
+    pub fn end_suspension(&mut self) {
         if mem::take(&mut self.coordinator.is_suspended) {
             self.env.process().suspended_scripts().fetch_sub(1, SeqCst);
             self.mesh.send_to_all(|| Message::RetryTransactions);
         }
-        if let Some((session, reply_seq)) = self.coordinator.commit.take() {
-            self.request_commits(session, reply_seq);
-        }
-        self.end_cross_core(true);
     }
 
     /// Runs the jobs of a sibling's transaction, if one waits for this core.

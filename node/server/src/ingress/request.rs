@@ -144,7 +144,7 @@ pub(super) fn path_of(
                 // As a message, it would make the next request wait.
                 ScriptKeys::Declared if client.is_pipelining() => return Path::AnyCore,
                 ScriptKeys::Declared | ScriptKeys::Tagged => false,
-                ScriptKeys::Counting | ScriptKeys::Unknown => return Path::AnyCore,
+                ScriptKeys::Counting | ScriptKeys::Named | ScriptKeys::Unknown => return Path::AnyCore,
             }
         }
         (_, KeySlots::In(_)) if command.has_patterns(args) => return Path::AnyCore,

@@ -17,7 +17,7 @@ use crate::ingress::cross_core::{admit_command, end_or_suspend};
 use crate::process::CoreState;
 use crate::propagation::batch::PropagationBatch;
 use crate::route::{is_moving, serving_core};
-use crate::scripts::ScriptKeys;
+use crate::scripts::{ScriptKeys, Slots};
 use crate::telemetry::Way;
 
 /// Whether a tagged script can expect to run on the core of `slot`, although other slots may be moving.
@@ -65,16 +65,11 @@ pub(super) fn begin_script(
     if keys == ScriptKeys::Confined && (!is_split || args[2] == b"1") {
         return Ok(());
     }
-    // Before the look at the obstacles; see `Core::announce_obstacle`.
     core.mesh.gates().reserve(Some(slot));
-    let process = core.env.process();
-    let may_be_stopped = is_split
-        || keys == ScriptKeys::Tagged && process.any_core(CoreState::StopsScripts)
-        || core.shared.shutdown.is_requested()
-        || process.is_starting();
-    if !matches!(keys, ScriptKeys::Counting | ScriptKeys::Unknown) && !may_be_stopped {
+    let has_one_slot = matches!(keys, ScriptKeys::Confined | ScriptKeys::Declared | ScriptKeys::Tagged);
+    if has_one_slot && !is_split && !may_be_stopped(core, keys == ScriptKeys::Tagged) {
         core.run_queued_pieces();
-        core.scripting.set_reserved_slot(slot);
+        core.scripting.set_reserved(Slots::from_buf([slot]));
         return Ok(());
     }
     core.mesh.gates().reserve(None);
@@ -83,6 +78,15 @@ pub(super) fn begin_script(
     core.coordinator.tie_own_log();
     core.telemetry.count_way(Way::Locked);
     Ok(())
+}
+
+/// Whether something could refuse a later command of a script, which `may_leave` its slots. The gate must be reserved before
+/// this is asked; see `Core::announce_obstacle`.
+pub(super) fn may_be_stopped(core: &Core, may_leave: bool) -> bool {
+    let process = core.env.process();
+    may_leave && process.any_core(CoreState::StopsScripts)
+        || core.shared.shutdown.is_requested()
+        || process.is_starting()
 }
 
 /// Call this when the script has ended or is suspended.

@@ -6,9 +6,10 @@
 //! The core of the client has the proof, and the owner of the keys runs the call. So the call of a confined script takes a
 //! *warrant* along: the text of the script, or for a function the digest of the libraries, which the owner's gate must show.
 
-use base::hash_tag;
+use base::{hash_tag, key_slot};
 use bytes::Bytes;
 use commands::Args;
+use commands::glob::pattern_slot;
 use commands::table::{CommandRef, Run, ServerCommand};
 use config::{Config, ParallelScripts};
 use scripting::Flags;
@@ -19,7 +20,7 @@ use crate::scripts::reach::common_tag;
 use crate::scripts::summary::{Source, Summary};
 
 /// What is known of the keys of a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ScriptKeys {
     /// It uses only those that it declares, and ends soon. It is never suspended, so it runs like a command.
     Confined,
@@ -30,6 +31,8 @@ pub enum ScriptKeys {
     Counting,
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
+    /// It also uses literal keys or elements of ARGV that it does not declare; see [`Scripting::each_named_key`].
+    Named,
     Unknown,
 }
 
@@ -62,17 +65,22 @@ impl Scripting {
         let expects_tag =
             config.ingress_parallel_scripts == ParallelScripts::Tagged && !code.has(Flags::ALLOW_CROSS_SLOT);
         let [keys, argv] = keys_and_argv(args).unwrap_or_default();
-        let is_declared = |source: &Source| match source {
-            Source::Declared(_) => true,
-            // Some clients declare the keys, but have the script read them from ARGV.
-            Source::Element(number) => argv.get(*number as usize - 1).is_some_and(|key| keys.contains(key)),
-            Source::Literal(key) => keys.contains(&&key[..]),
-            _ => source.is_message(argv),
+        let has_only = |is_allowed: &dyn Fn(&[u8]) -> bool| {
+            let allows = |source: &Source| match source {
+                Source::Declared(_) => true,
+                _ => source
+                    .names([keys, argv])
+                    .map_or(source.is_message(argv), |all| all.into_iter().all(is_allowed)),
+            };
+            summary.patterns.is_empty() && summary.keys.iter().all(|(source, _)| allows(source))
         };
-        let declares_all = || summary.keys.iter().all(|(source, _)| is_declared(source));
+        // Some clients declare the keys, but have the script read them from ARGV.
+        let declares_all = || has_only(&|key| keys.contains(&key));
+        let gets_keys =
+            !keys.is_empty() || summary.keys.iter().any(|(source, _)| matches!(source, Source::Element(_)));
         match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
-            _ if !summary.stays_with_keys || keys.is_empty() && !summary.ends_soon => ScriptKeys::Unknown,
+            _ if !summary.stays_with_keys || !gets_keys && !summary.ends_soon => ScriptKeys::Unknown,
             _ if summary.is_confined() => ScriptKeys::Confined,
             _ if summary.counted_channels(argv).next().is_some() => {
                 let names_all = summary.counted_channels(argv).all(|channel| *channel != Source::Unknown);
@@ -87,8 +95,23 @@ impl Scripting {
             _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, keys, argv) => {
                 ScriptKeys::Tagged
             }
+            _ if has_only(&|_| true) => ScriptKeys::Named,
             _ => ScriptKeys::Unknown,
         }
+    }
+
+    /// Calls `each` with the keys of a call that the text of its script shows.
+    pub fn each_named_key(&self, command: CommandRef, args: &Args<'_>, each: impl FnMut(&[u8])) {
+        let Some((code, tables)) = self.known_code(command, args).zip(keys_and_argv(args)) else { return };
+        Summary::of(code.text()).named_keys(tables).for_each(each);
+    }
+
+    /// Whether a call neither counts the receivers of a message nor looks for keys by a pattern.
+    pub fn needs_only_keys(&self, command: CommandRef, args: &Args<'_>) -> bool {
+        self.known_code(command, args).zip(keys_and_argv(args)).is_some_and(|(code, [_, argv])| {
+            let summary = Summary::of(code.text());
+            summary.patterns.is_empty() && summary.counted_channels(argv).next().is_none()
+        })
     }
 
     /// Calls `each` with the known channels whose receivers a call may count.
@@ -159,13 +182,11 @@ fn keys_and_argv<'a>(args: &'a Args<'_>) -> Option<[&'a [&'a [u8]]; 2]> {
 
 /// Whether all keys that a call or the text of its script names have one hash tag.
 fn has_one_tag(summary: &Summary, keys: &[&[u8]], argv: &[&[u8]]) -> bool {
-    let mut named = summary.keys.iter().filter_map(|(source, _)| match source {
-        Source::Literal(key) => Some(&key[..]),
-        // An empty argument stands for a key that this call does not need.
-        Source::Element(number) => argv.get(*number as usize - 1).copied().filter(|key| !key.is_empty()),
-        _ => None,
-    });
+    let mut patterns = summary.patterns.iter().filter_map(|pattern| pattern.names([keys, argv])).flatten();
+    // An empty argument stands for a key that this call does not need.
+    let mut named = summary.named_keys([keys, argv]).filter(|key| !key.is_empty());
     common_tag(keys).is_some_and(|tag| named.all(|key| hash_tag(key) == tag))
+        && patterns.all(|pattern| pattern_slot(pattern) == Some(key_slot(keys[0])))
 }
 
 #[cfg(test)]
@@ -252,8 +273,9 @@ mod tests {
             ("while redis.call('publish', KEYS[1], 'text') == 0 do end", "", ScriptKeys::Unknown),
             ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
             ("redis.call('incr', ARGV[1]) redis.call('incr', 'a')", "a", ScriptKeys::Declared),
-            ("redis.call('incr', ARGV[1])", "b", ScriptKeys::Unknown),
-            ("redis.call('incr', 'b')", "b", ScriptKeys::Unknown),
+            ("redis.call('incr', ARGV[1])", "b", ScriptKeys::Named),
+            ("redis.call('incr', 'b')", "b", ScriptKeys::Named),
+            ("redis.call('keys', KEYS[1])", "", ScriptKeys::Unknown),
             ("ARGV[1] = 'b' redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
             ("table.insert(ARGV, 1, 'b') redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
         ] {

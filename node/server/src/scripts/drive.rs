@@ -129,7 +129,9 @@ pub fn end_script(core: &mut Core, finished: Finished, reply: &mut Reply) {
     core.scripting.engine.recycle(finished);
     core.scripting.finish();
     core.end_batch();
-    end_reservation(core);
+    if !core.propagation.in_batch() {
+        end_reservation(core);
+    }
 }
 
 fn log_slow_script(scripting: &Scripting) {

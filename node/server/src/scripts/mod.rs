@@ -47,7 +47,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
-use base::Slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use commands::table::CommandRef;
@@ -63,7 +62,7 @@ use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
 pub use crate::scripts::confined::{ScriptKeys, Warrant};
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
-pub use crate::scripts::leave::end_reservation;
+pub use crate::scripts::leave::{Slots, check_cores, end_reservation};
 pub use crate::scripts::prepare::{run_script, script_of_sha};
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};
@@ -128,9 +127,9 @@ pub struct Scripting {
     request_writes: bool,
     /// What TIME returns until the script is suspended, in unix microseconds.
     frozen_us: Option<u64>,
-    /// The slot that the gate keeps for the current script; see `ingress::slot_scripts`.
-    reserved_slot: Option<Slot>,
-    /// The scripts and functions that have left such a slot.
+    /// The slots in which the scripts of the current request are expected to stay; see `leave`.
+    reserved: Slots,
+    /// The scripts and functions that have left such slots.
     strays: BTreeSet<Rc<str>>,
     /// The engine that takes over when the current script has ended; see `leave`.
     successor: Option<Engine>,
@@ -162,15 +161,15 @@ impl Scripting {
             allows_denied_commands: false,
             request_writes: false,
             frozen_us: None,
-            reserved_slot: None,
+            reserved: Slots::new(),
             strays: BTreeSet::new(),
             successor: None,
         }
     }
 
-    /// Notes the slot that the gate keeps for the next script.
-    pub fn set_reserved_slot(&mut self, slot: Slot) {
-        self.reserved_slot = Some(slot);
+    /// Notes the slots of the next request, for which the gate is reserved. [`end_reservation`] must follow.
+    pub fn set_reserved(&mut self, slots: Slots) {
+        self.reserved = slots;
     }
 
     /// Applies `lua-memory-limit`.

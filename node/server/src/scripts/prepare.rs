@@ -115,7 +115,7 @@ pub fn run_script(
     }
     let (name, slot) = (code.name().clone(), (keys > 0).then(|| key_slot(args[3])));
     let mut running = RunningScript::new(origin, name, code.flags(), is_read_only, caller, slot);
-    running.is_confined = is_on_slot && core.scripting.reserved_slot.is_none() || core.coordinator.is_brief();
+    running.is_confined = is_on_slot && core.scripting.reserved.is_empty() || core.coordinator.is_brief();
     running.is_cross_core = core.coordinator.is_open();
     running.ignores_receivers =
         caller.context.origin == Origin::Ingress && !Summary::of(code.text()).counts_receivers;

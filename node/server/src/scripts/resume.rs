@@ -16,6 +16,7 @@ use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
 use crate::scripts::{
     Caller, Demotion, RemainingExec, RunningScript, ScriptKind, SuspendedScript, count_script,
+    end_reservation,
 };
 
 /// Time slice of a suspended script per event loop iteration.
@@ -45,6 +46,7 @@ pub fn run_slice(core: &mut Core) {
     if is_cross_core {
         core.resume_cross_core();
     }
+    let had_all = core.coordinator.has_all();
     // No key expires during a script.
     let now_ms = core.env.set_clock(clock_ms);
     let step = match next {
@@ -52,11 +54,6 @@ pub fn run_slice(core: &mut Core) {
         Continuation::Retry(step) => step,
     };
     let outcome = run_steps(core, step, TimeLimit::new(SLICE.as_nanos() as u64));
-    if !is_cross_core && core.coordinator.is_open() {
-        // It has left its slot.
-        set_siblings_busy(core, core.scripting.running_kind());
-    }
-    let is_cross_core = core.coordinator.is_open();
     match outcome {
         Err(next) => core.scripting.suspend(SuspendedScript { next, command, args, proto, rest }),
         Ok(finished) => {
@@ -79,13 +76,18 @@ pub fn run_slice(core: &mut Core) {
         }
     }
     core.env.set_clock(now_ms);
-    match (is_cross_core, core.scripting.is_suspended()) {
-        (true, true) => core.suspend_cross_core(),
-        (true, false) => {
+    if !core.scripting.is_suspended() {
+        end_reservation(core);
+        if core.coordinator.is_open() || core.coordinator.owes_commit() {
             set_siblings_busy(core, None);
             core.end_resumed_cross_core();
         }
-        (false, _) => {}
+    } else if core.coordinator.is_open() {
+        if core.coordinator.has_all() && !had_all {
+            // It has left its slots.
+            set_siblings_busy(core, core.scripting.running_kind());
+        }
+        core.suspend_cross_core();
     }
 }
 

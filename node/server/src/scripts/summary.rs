@@ -75,8 +75,10 @@ impl Usage {
 #[derive(Default)]
 pub(super) struct Summary {
     pub(super) keys: BTreeSet<(Source, Usage)>,
+    /// The patterns with which it calls the command KEYS.
+    pub(super) patterns: BTreeSet<Source>,
     pub(super) ends_soon: bool,
-    /// It names no command that needs more than its keys.
+    /// It names no other command that needs more than its keys.
     pub(super) stays_with_keys: bool,
     /// All its keys are elements of KEYS.
     declares_keys: bool,
@@ -97,8 +99,8 @@ impl Summary {
             for (at, call) in calls.iter().enumerate() {
                 summary.add(call, discarded.binary_search(&at).is_ok());
             }
-            summary.declares_keys =
-                summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
+            summary.declares_keys = summary.patterns.is_empty()
+                && summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
             summary
         })
     }
@@ -106,6 +108,12 @@ impl Summary {
     /// See `scripts::confined`. The commands of a pipeline run side by side, which would reorder their messages.
     pub fn is_confined(&self) -> bool {
         self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes
+    }
+
+    /// The literal keys and the elements of ARGV that a call with these KEYS and ARGV may use as keys.
+    pub(super) fn named_keys<'a>(&'a self, tables: [&'a [&'a [u8]]; 2]) -> impl Iterator<Item = &'a [u8]> {
+        let named = self.keys.iter().filter(|(source, _)| !matches!(source, Source::Declared(_)));
+        named.filter_map(move |(source, _)| source.names(tables)).flatten()
     }
 
     /// The channels whose receivers a call with this ARGV may count.
@@ -135,6 +143,9 @@ impl Summary {
             Some(Argument::Literal(name)) => command.sub(name).unwrap_or(command),
             _ => command,
         });
+        if command.is_some_and(|command| command.name == "keys") {
+            return self.patterns.extend(call.get(1).map(Source::of));
+        }
         self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
         let Some(command) = command else { return };
         if command.is_on_all_keys() && command.has(table::WRITE) {

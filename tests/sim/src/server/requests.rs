@@ -57,7 +57,7 @@ pub enum ScriptCall {
     Eval,
     Function,
     InTransaction,
-    /// By EVAL, with this version of the text that builds a key name.
+    /// By EVAL, with this version of the text that builds a key name. Every third runs in a transaction.
     Building(u64),
 }
 
@@ -250,6 +250,9 @@ impl Operation {
                 };
                 let eval = eval(&text, &rest);
                 match call {
+                    ScriptCall::Building(version) if version.is_multiple_of(3) => {
+                        return transaction(vec![eval, reading(record, 0).into()]);
+                    }
                     ScriptCall::Eval | ScriptCall::Building(_) => return vec![eval],
                     ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
                     ScriptCall::Function if is_plain && declared == 2 => format!("FCALL {name} {rest}"),

@@ -32,7 +32,9 @@ fn run_transaction(core: &mut Core, client: &mut Client, transaction: Transactio
     let (start, len) = (client.reply().mark(), transaction.queue().len());
     client.reply_mut().array(len);
     let (slot, mut queue) = (transaction.slot(), transaction.into_queue().into());
-    if !run_queue(core, client, &mut queue, slot, Core::exec_context) {
+    let is_complete = run_queue(core, client, &mut queue, slot, Core::exec_context);
+    core.access.keep_rules(None);
+    if !is_complete {
         // The replies so far must not leave: their writes are in no log yet, and a crash or a demotion discards them.
         let mut reply = Reply::new(client.proto());
         reply.append_part(client.reply(), start, client.reply().mark());
@@ -63,7 +65,8 @@ fn run_queue(
         let args = &Args::from_buffers(&words, &queued.args);
         let (mark, user) = (client.reply().mark(), client.user().id());
         let context = ExecContext { may_block: false, ..context_of(core, client) };
-        let outcome = permissions::permit_in_exec(core, client, queued.command, args)
+        let outcome = scripts::check_cores(core)
+            .and_then(|()| permissions::permit_in_exec(core, client, queued.command, args))
             .and_then(|()| core.call_once(client, queued.command, args, slot, context));
         if let Err(error) = outcome {
             core.telemetry.fail(client.reply_mut(), mark, &error);

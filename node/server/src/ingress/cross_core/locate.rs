@@ -280,7 +280,7 @@ fn ask_replicas(core: &mut Core, question: Question, keys: &[&[u8]], slots: &[Sl
 
 /// The core that has confirmed, in the open transaction, that any command may use `slot`.
 #[inline]
-fn confirmed_owner(core: &Core, slot: Slot) -> Option<u16> {
+pub(super) fn confirmed_owner(core: &Core, slot: Slot) -> Option<u16> {
     let guess = owner_of(core, slot).filter(|core_index| core.coordinator.trusts(*core_index));
     guess.or_else(|| core.coordinator.confirmed_owner(slot))
 }

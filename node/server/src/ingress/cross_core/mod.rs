@@ -3,6 +3,7 @@
 //!
 //! - This file: the beginning and the end of such a request. In between, `exec` runs it like any other.
 //! - `locate`: finds the owners of keys, and asks them whether a command may run.
+//! - `undeclared`: scripts that need only some cores, but do not declare all their keys.
 //! - `whole`: refuses a request that could be applied in part.
 //! - `keys`, `lend`: data commands on named keys.
 //! - `all_cores`, `scan`: commands on whole databases, and commands about the server.
@@ -16,6 +17,7 @@ mod keys;
 mod lend;
 mod locate;
 mod scan;
+mod undeclared;
 mod whole;
 
 pub use all_cores::run_server_command;
@@ -47,7 +49,7 @@ use crate::ingress::log_order::{follows_earlier, is_logged, may_write};
 use crate::ingress::queued::is_message;
 use crate::process::env::Env;
 use crate::route;
-use crate::scripts::{ScriptKeys, script_of_sha, set_siblings_busy};
+use crate::scripts::{ScriptKeys, end_reservation, script_of_sha, set_siblings_busy};
 use crate::writes::end_watches;
 
 /// A request whose cross-core transaction has begun.
@@ -102,6 +104,7 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
             return Next::RunCrossCore(OpenRequest { is_untied, ..open_request(core, client) });
         };
         let miss = core.coordinator.miss();
+        end_reservation(core);
         core.end_cross_core(true);
         match miss {
             None => return Next::TurnAway(obstacle),
@@ -159,7 +162,7 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
     let (session, suspended) = (client.session(), core.scripting.running_kind());
     if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
         let missing = match suspended {
-            Some(_) => core.claimed_cores().len() - 1,
+            Some(_) => 1,
             None if core.tracking.of(client.index()).is_none() && core.commit_by_own_share() => 0,
             None => core.request_commits(session, reply_seq),
         };
@@ -178,6 +181,7 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
 pub(super) fn end_or_suspend(core: &mut Core, serves_blocked: bool) {
     let suspended = core.scripting.running_kind();
     if suspended.is_none() {
+        end_reservation(core);
         return core.end_cross_core(serves_blocked);
     }
     probe::mark(Mark::ScriptSuspendsAllCores);
@@ -202,9 +206,10 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
         return core.shared.subscribers(args[1]).chain(owner).chain([env.index()]).collect();
     }
     let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
-    let names_its_keys = match command.run {
-        _ if script.is_some() => script <= Some(ScriptKeys::Counting),
-        Run::Data(_) => !command.is_on_all_keys() && !command.has_patterns(args),
+    let names_its_keys = match (script, command.run) {
+        (Some(ScriptKeys::Named | ScriptKeys::Tagged), _) => undeclared::is_possible(core),
+        (Some(keys), _) => keys != ScriptKeys::Unknown,
+        (None, Run::Data(_)) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {
             command.flags & (ADMIN | WRITE) == 0
                 && !command.holds_all_cores(args)
@@ -220,7 +225,11 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
         core.scripting
             .each_counted_channel(command, args, |name| cores.extend(core.shared.subscribers(name)));
     }
-    if script == Some(ScriptKeys::Declared) { cores.lasting() } else { cores }
+    if script == Some(ScriptKeys::Named) {
+        core.scripting.each_named_key(command, args, |key| cores.extend(owner_of(key)));
+    }
+    let is_brief = matches!(script, None | Some(ScriptKeys::Confined | ScriptKeys::Counting));
+    if is_brief { cores } else { cores.lasting() }
 }
 
 /// Asks the owners of its keys whether a request of one command or script may run.
@@ -237,7 +246,7 @@ pub(super) fn admit_command(
 }
 
 /// Holds the cores of a request that has the lock on only some. Returns false if it has missed one.
-fn hold_cores(core: &mut Core, client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
+fn hold_cores(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
     let mut has_all = core.reach(&core.claimed_cores());
     // These cores may have expired keys until now.
     core.update_clock();
@@ -253,7 +262,7 @@ fn hold_cores(core: &mut Core, client: &Client, command: CommandRef, args: &Args
             };
         }
     });
-    has_all
+    has_all && undeclared::reserve_slots(core, client, command, args)
 }
 
 /// Asks the owners of all named keys whether the request may run. If a transaction may, its watches end.
