@@ -5,7 +5,7 @@ Run it with tests/.venv/bin/python. The counts are those of INFO, and include th
 If any request took the lock, a short second run records the scripts with MONITOR. Each is then called again alone, and listed
 if that takes the lock.
 """
-import argparse, ast, contextlib, hashlib, multiprocessing, os, re, subprocess, tempfile
+import argparse, ast, asyncio, contextlib, hashlib, multiprocessing, os, re, subprocess, tempfile
 
 import units
 from servers import Client, production
@@ -25,6 +25,18 @@ Sidekiq.on(:startup) do
     Process.kill('TERM', Process.pid)
   end
 end
+"""
+
+FLOWS = """
+import { FlowProducer, Worker } from 'bullmq';
+import Redis from 'ioredis';
+const [port, count] = process.argv.slice(1).map(Number);
+const options = () => ({ prefix: '{flows}', connection: new Redis({ host: '127.0.0.1', port, maxRetriesPerRequest: null }) });
+const flows = new FlowProducer(options()), step = { name: 'step', queueName: 'steps' };
+let done = 0;
+new Worker('steps', async () => {}, options());
+new Worker('ends', async () => {}, options()).on('completed', () => ++done === count && process.exit(0));
+for (let n = 0; n < count; n++) await flows.add({ name: 'end', queueName: 'ends', children: [step, step] });
 """
 
 
@@ -91,7 +103,38 @@ def bullmq(port, count):
     units.bullmq(port, 4 * count, [f"{{queue{n}}}" for n in range(8)])
 
 
-APPLICATIONS = {one.__name__: one for one in (celery, rq, sidekiq, django_redis, limits, bullmq)}
+def bullmq_flows(port, count):
+    subprocess.run(["node", "--input-type=module", "-e", FLOWS, str(port), str(count)], cwd=os.path.dirname(units.HERE), check=True, timeout=120)
+
+
+def dramatiq(port, count):
+    from dramatiq import Worker, actor
+    from dramatiq.brokers.redis import RedisBroker
+    broker, done = RedisBroker(url=url(port), namespace="{dramatiq}"), []
+    note, worker = actor(lambda n: done.append(n), actor_name="note", broker=broker), Worker(broker)
+    worker.start()
+    for n in range(count):
+        note.send(n)
+    broker.join(note.queue_name, timeout=60_000)
+    worker.stop()
+    assert sorted(done) == list(range(count))
+
+
+def channels(port, count):
+    from channels_redis.core import RedisChannelLayer
+
+    async def exchange():
+        layer = RedisChannelLayer(hosts=[url(port)])
+        name = await layer.new_channel()
+        await layer.group_add("room", name)
+        for n in range(count):
+            await layer.group_send("room", {"type": n})
+            assert await layer.receive(name) == {"type": n}
+
+    asyncio.run(exchange())
+
+
+APPLICATIONS = {one.__name__: one for one in (celery, rq, sidekiq, django_redis, limits, bullmq, bullmq_flows, dramatiq, channels)}
 
 
 def requests(server):
