@@ -181,9 +181,10 @@ def main():
         locked, held, total = run(server, name, options.jobs)
         print(f"{name:13}{locked / total:7.2%} serialized ({locked} of {total} requests), {held / total:.1%} hold their cores", flush=True)
         for sha, call in scripts(server, name).items() if locked else ():
-            before = requests(server)[0]
-            with contextlib.suppress(RuntimeError):  # its job may be gone
-                server.client.call(*call)
+            for _ in range(2):  # the first call may have to fetch the script from another core
+                before = requests(server)[0]
+                with contextlib.suppress(RuntimeError):  # its job may be gone
+                    server.client.call(*call)
             if requests(server)[0] > before:
                 text = " ".join(server.client.call("SCRIPT", "SHOW", sha).decode().split())
                 print(f"    {sha[:8]}, {int(call[2])} keys: {text[:90]}", flush=True)
