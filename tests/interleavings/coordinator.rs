@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use Step::{Brief, Gather, Job, Suspend, Visit};
+use Step::{Brief, Gather, Job, Suspend, Visit, Widen};
 use lock::{CoordinatorLock, Threads};
 use loom::cell::UnsafeCell;
 use loom::sync::Notify;
@@ -85,6 +85,8 @@ struct Core {
 enum Step {
     /// As the first step: the lock is on this sibling only.
     Brief(u16),
+    /// As the first step: the lock is on the own core only, and then grows to all.
+    Widen,
     /// These siblings are held, unless one is late.
     Gather(&'static [u16]),
     /// These cores run a job.
@@ -143,6 +145,7 @@ impl Process {
         for step in transaction.iter().chain([&Suspend]) {
             match step {
                 Brief(_) => {}
+                Widen => assert!(self.lock.widen_to_all(me)),
                 Gather(cores) => {
                     assert!(self.lock.widen(me, &cores.iter().copied().collect()));
                     // SAFETY: the lock is on all cores.
@@ -171,10 +174,10 @@ impl Process {
     fn run_core(&self, me: u16, transactions: &[Transaction], gives_up: fn(&Core) -> bool) {
         let mut core = Core { index: me.into(), jobs: 0 };
         for transaction in transactions {
-            let claim = if let Brief(other) = transaction[0] {
-                CoreSet::from_iter([me, other])
-            } else {
-                CoreSet::ALL
+            let claim = match transaction[0] {
+                Brief(other) => CoreSet::from_iter([me, other]),
+                Widen => CoreSet::from_iter([me]).lasting(),
+                _ => CoreSet::ALL,
             };
             if self.lock.lock(me, &mut core, &claim, true, gives_up) {
                 self.coordinate(&mut core, transaction);
@@ -257,4 +260,9 @@ fn a_late_core_is_not_held_and_can_be_asked_again() {
 #[test]
 fn a_coordinator_waits_at_a_core_for_the_one_that_has_passed_it() {
     check(&[&[&[Visit(&[2])]], &[&[Brief(2), Job(&[2])]], &[]], |_| false);
+}
+
+#[test]
+fn a_lock_grows_to_all_cores_beside_a_brief_one() {
+    check(&[&[&[Widen, Visit(&[2])]], &[&[Brief(2), Job(&[2])]], &[]], |_| false);
 }
