@@ -85,7 +85,7 @@ struct Core {
 enum Step {
     /// As the first step: the lock is on this sibling only.
     Brief(u16),
-    /// As the first step: the lock is on the own core only, and then grows to all.
+    /// As the first step: the lock is on the own core only, and then grows to all. If that fails, the transaction ends.
     Widen,
     /// These siblings are held, unless one is late.
     Gather(&'static [u16]),
@@ -145,7 +145,8 @@ impl Process {
         for step in transaction.iter().chain([&Suspend]) {
             match step {
                 Brief(_) => {}
-                Widen => assert!(self.lock.widen_to_all(me)),
+                Widen if self.lock.widen_to_all(me, || false) => {}
+                Widen => return self.lock.unlock(me),
                 Gather(cores) => {
                     assert!(self.lock.widen(me, &cores.iter().copied().collect()));
                     // SAFETY: the lock is on all cores.
@@ -265,4 +266,9 @@ fn a_coordinator_waits_at_a_core_for_the_one_that_has_passed_it() {
 #[test]
 fn a_lock_grows_to_all_cores_beside_a_brief_one() {
     check(&[&[&[Widen, Visit(&[2])]], &[&[Brief(2), Job(&[2])]], &[]], |_| false);
+}
+
+#[test]
+fn one_of_two_locks_that_grow_gives_way() {
+    check(&[&[&[Widen, Job(&[1])]], &[&[Widen, Job(&[0])]]], |_| false);
 }

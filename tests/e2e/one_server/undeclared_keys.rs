@@ -59,6 +59,22 @@ fn a_transaction_takes_the_lock_only_once_a_script_has_left_its_tags() {
 }
 
 #[test]
+fn a_request_that_leaves_its_tag_stays_whole_beside_a_script_on_other_cores() {
+    let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "600000"]].concat());
+    let (slow, client) = (&mut server.client_on(0), &mut server.client_on(3));
+    let script =
+        "redis.log(redis.LOG_WARNING, ARGV[1]) for _ = 1, 5e7 do end return redis.call('INCR', KEYS[2])";
+    for (round, (before, after, reply)) in [("MULTI;", ";EXEC", "*[:1]"), ("", "", ":2")].iter().enumerate() {
+        let sha = client.call(&["SCRIPT", "LOAD", &format!("{COUNT} -- {round}")]).text();
+        send(slow, &format!("EVAL \"{script}\" 2 b c round-{round}"));
+        wait_until("it holds two cores", || server.process.log().contains(&format!("round-{round}")));
+        expect(client, &format!("{before}EVALSHA {sha} 1 {{a}}n {{b}} 0{after}"), reply);
+        assert!(next(slow).starts_with(':'));
+        assert!(!server.process.log().contains("other requests ran"), "{before}");
+    }
+}
+
+#[test]
 fn transactions_that_need_the_tags_of_each_other_run_to_their_ends() {
     // With the lower threshold, they leave their tags after they were suspended.
     for threshold in ["600000", "20"] {

@@ -6,6 +6,9 @@
 //! A claim on [all cores](CoreSet::ALL) may never come to most of them. So while one is granted, a *brief* claim passes it if
 //! it needs no core that the other has *reached*. In return, the first has to wait when it reaches a core of the second. That
 //! is no deadlock, because a brief claim waits for no other once it is granted.
+//!
+//! Any other claim can grow to all cores in the middle of its transaction. It *keeps* its own while it waits, and must give
+//! them up if an earlier one that has grown reaches them.
 
 use base::probe::{self, Mark};
 
@@ -73,6 +76,8 @@ struct Claim {
     /// If these are all: those to which it has come.
     reached: CoreSet,
     is_granted: bool,
+    /// It has these even before it is granted.
+    keeps_reached: bool,
 }
 
 impl Claim {
@@ -106,7 +111,8 @@ impl Claims {
             return false;
         }
         let is_granted = !self.0.iter().any(|claim| claim.cores.overlaps(cores));
-        self.0.push(Claim { owner, cores: *cores, reached: CoreSet::from_iter([owner]), is_granted });
+        let reached = CoreSet::from_iter([owner]);
+        self.0.push(Claim { owner, cores: *cores, reached, is_granted, keeps_reached: false });
         is_granted
     }
 
@@ -122,21 +128,30 @@ impl Claims {
         is_free
     }
 
-    /// Makes the granted claim of `owner` one on all cores, ahead of those that wait, if all other granted ones can pass it.
-    pub fn widen_to_all(&mut self, owner: u16) -> bool {
-        let is_free =
-            self.0.iter().all(|claim| claim.owner == owner || !claim.is_granted || claim.cores.is_brief());
-        for claim in self.0.iter_mut().filter(|claim| is_free && claim.owner == owner) {
-            (claim.reached, claim.cores) = (claim.cores, CoreSet::ALL);
-        }
-        is_free
+    /// Makes a claim on all cores for `owner`. If it has a granted one, it keeps those cores, and comes before the claims that
+    /// keep none. Calls `grant` as [`Claims::end`] does.
+    pub fn widen_to_all(&mut self, owner: u16, grant: impl FnMut(u16)) {
+        let kept = self.0.iter().position(|claim| claim.owner == owner).map(|at| self.0.remove(at).cores);
+        let (reached, keeps_reached) = (kept.unwrap_or(CoreSet::from_iter([owner])), kept.is_some());
+        let place = self.0.iter().take_while(|claim| claim.keeps_reached || !keeps_reached).count();
+        self.0.insert(place, Claim { owner, cores: CoreSet::ALL, reached, is_granted: false, keeps_reached });
+        self.grant_waiting(grant);
+    }
+
+    /// The owners of the waiting claims that must give up the cores which they keep.
+    pub fn in_the_way(&self) -> impl Iterator<Item = u16> {
+        let keeping = self.0.iter().filter(|claim| claim.keeps_reached && !claim.is_granted);
+        keeping
+            .filter(|claim| self.on_all_cores().is_some_and(|first| first.reached.overlaps(&claim.reached)))
+            .map(|claim| claim.owner)
     }
 
     fn is_free_for(&self, owner: u16, cores: &CoreSet) -> bool {
-        !self.0.iter().any(|claim| claim.is_granted && claim.owner != owner && claim.excludes(cores))
+        let mut others = self.0.iter().filter(|claim| claim.owner != owner);
+        !others.any(|claim| (claim.is_granted || claim.keeps_reached) && claim.excludes(cores))
     }
 
-    /// Notes that the claim of `owner` has come to `cores`. Returns whether those that have passed it have left them.
+    /// Notes that the claim of `owner` has come to `cores`. Returns whether all others have left them.
     pub fn reach(&mut self, owner: u16, cores: &CoreSet) -> bool {
         self.0.iter_mut().filter(|claim| claim.owner == owner).for_each(|claim| claim.reached.add(cores));
         self.is_free_for(owner, cores)
@@ -159,7 +174,7 @@ impl Claims {
     /// Grants the claims that pass it, in their order, and calls `grant` with their owners.
     pub fn let_pass(&mut self, mut grant: impl FnMut(u16)) {
         let Some(mut reached) = self.on_all_cores().map(|claim| claim.reached) else { return };
-        reached.extend(self.0.iter().filter(|claim| claim.may_be_in_script()).map(|claim| claim.owner));
+        self.0.iter().filter(|claim| claim.may_be_in_script()).for_each(|claim| reached.add(&claim.reached));
         let can_pass = |claim: &Claim| claim.cores.is_brief() && !claim.cores.overlaps(&reached);
         let mut taken = CoreSet::default();
         let passing = self.0.iter().filter(|claim| claim.is_granted && claim.cores.is_brief());
@@ -173,6 +188,10 @@ impl Claims {
     /// Ends the claim of `owner`, granted or not. Calls `grant` with the owner of each claim that is granted now.
     pub fn end(&mut self, owner: u16, grant: impl FnMut(u16)) {
         self.0.retain(|claim| claim.owner != owner);
+        self.grant_waiting(grant);
+    }
+
+    fn grant_waiting(&mut self, grant: impl FnMut(u16)) {
         let mut taken = CoreSet::default();
         self.0.iter().filter(|claim| claim.is_granted).for_each(|claim| taken.add(&claim.cores));
         grant_in_order(self.0.iter_mut(), taken, grant);
@@ -223,12 +242,17 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_grows_to_all_cores_only_beside_brief_ones() {
-        let (claims, set) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>);
+    fn a_claim_that_grows_to_all_cores_keeps_its_own_until_an_earlier_one_reaches_them() {
+        let (claims, set, mut granted) = (&mut Claims::new(8), CoreSet::from_iter::<[u16; 2]>, Vec::new());
         assert!(claims.ask(0, &set([0, 1]).lasting()) && claims.ask(2, &set([2, 3]).lasting()));
-        assert!(claims.ask(4, &set([4, 5])) && !claims.ask(6, &set([6, 1])) && !claims.widen_to_all(0));
-        assert!(end(claims, 2).is_empty() && claims.widen_to_all(0));
-        assert!(passing(claims).is_empty() && !claims.reach(0, &set([0, 5])));
+        assert!(claims.ask(4, &set([4, 5])) && !claims.ask(6, &set([6, 3])));
+        [7, 0, 2].into_iter().for_each(|owner| claims.widen_to_all(owner, |core| granted.push(core)));
+        assert!(!claims.widen(4, &set([4, 1])));
+        assert_eq!([granted, end(claims, 4), passing(claims)], [vec![], vec![0], vec![]]);
+        assert!(claims.reach(0, &set([0, 5])) && claims.in_the_way().count() == 0);
+        assert!(!claims.reach(0, &set([0, 3])) && claims.in_the_way().eq([2]));
+        assert!(end(claims, 2).is_empty() && claims.reach(0, &set([0, 3])));
+        assert_eq!([0, 6].map(|owner| end(claims, owner)), [vec![6], vec![7]]);
     }
 
     fn passing(claims: &mut Claims) -> Vec<u16> {

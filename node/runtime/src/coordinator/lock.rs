@@ -202,14 +202,6 @@ impl<T: Threads> CoordinatorLock<T> {
         if self.seat(core).attends.load(SeqCst) { self.threads.unpark(core) } else { self.threads.wake(core) }
     }
 
-    /// Asks for the lock on `cores`, and returns whether it has it. [`CoordinatorLock::unlock`] must follow in any case.
-    pub fn ask(&self, me: u16, cores: &CoreSet) -> bool {
-        let mut claims = self.claims();
-        self.seat(me).has_lock.store(claims.ask(me, cores), SeqCst);
-        self.grant(me, claims, Vec::new());
-        self.seat(me).has_lock.load(SeqCst)
-    }
-
     /// Tells the owners of the claims that are `granted` now, and of those that can pass.
     fn grant(&self, me: u16, mut claims: MutexGuard<'_, Claims>, mut granted: Vec<u16>) {
         claims.let_pass(|next| granted.push(next));
@@ -229,8 +221,9 @@ impl<T: Threads> CoordinatorLock<T> {
         is_patient: bool,
         gives_up: impl Fn(&S) -> bool,
     ) -> bool {
-        let (seat, mut waits) = (self.seat(me), true);
-        self.ask(me, cores);
+        let (seat, mut claims, mut waits) = (self.seat(me), self.claims(), true);
+        seat.has_lock.store(claims.ask(me, cores), SeqCst);
+        self.grant(me, claims, Vec::new());
         while waits && !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
             let is_over = || seat.has_lock.load(SeqCst) || self.is_wanted(me) || gives_up(state);
@@ -254,16 +247,27 @@ impl<T: Threads> CoordinatorLock<T> {
         self.claims().widen(me, cores)
     }
 
-    /// See [`Claims::widen_to_all`].
-    pub fn widen_to_all(&self, me: u16) -> bool {
-        self.claims().widen_to_all(me)
+    /// Waits for the lock on all cores without running a job, or letting go of the cores that it has. Returns false if another
+    /// coordinator needs one of these first, or if it `gives_up`. [`CoordinatorLock::unlock`] must follow in any case.
+    pub fn widen_to_all(&self, me: u16, gives_up: impl Fn() -> bool) -> bool {
+        let (seat, mut claims, mut granted) = (self.seat(me), self.claims(), Vec::new());
+        seat.has_lock.store(false, SeqCst);
+        claims.widen_to_all(me, |next| granted.push(next));
+        self.grant(me, claims, granted);
+        let is_needed = || self.is_wanted(me) || self.claims().in_the_way().any(|core| core == me);
+        seat.attends.store(true, SeqCst);
+        self.threads.wait(me, || seat.has_lock.load(SeqCst) || is_needed() || gives_up());
+        seat.attends.store(false, SeqCst);
+        seat.has_lock.load(SeqCst)
     }
 
-    /// With the lock on all cores: waits until no transaction that has passed this one uses `cores`. Only then does `me` have
-    /// the lock on them. Returns whether it has waited.
+    /// With the lock on all cores: waits until no other transaction uses `cores`. Only then does `me` have the lock on them.
+    /// Returns whether it has waited.
     pub fn reach(&self, me: u16, cores: &CoreSet) -> bool {
         let must_wait = !self.claims().reach(me, cores);
         if must_wait {
+            let in_the_way = Vec::from_iter(self.claims().in_the_way());
+            in_the_way.into_iter().for_each(|core| self.threads.unpark(core));
             self.threads.wait(me, || self.claims().reach(me, cores));
         }
         must_wait

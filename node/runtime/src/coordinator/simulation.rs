@@ -118,20 +118,20 @@ fn coordinate(
     if lock.widen(me, &further) {
         claim.add(&further);
     }
+    let has_all = Cell::new(claim == CoreSet::ALL);
     let reach = |cores: &[u16]| {
-        if claim == CoreSet::ALL {
+        if has_all.get() {
             lock.reach(me, &cores.iter().copied().collect());
         }
     };
-    let all: Vec<u16> = (0..world.threads.len() as u16).filter(|core| claim.contains(*core)).collect();
+    let process = || 0..world.threads.len() as u16;
+    let mut all: Vec<u16> = process().filter(|core| claim.contains(*core)).collect();
     // SAFETY: the claim has all these cores.
     let run = |state: &mut State, cores: &[u16], job: &(dyn Fn(&mut dyn Any) + Sync)| unsafe {
         lock.run(me, state, cores, job)
     };
     let release = |held: &[u16]| {
-        all.iter()
-            .filter(|c| **c != me && held.contains(c))
-            .for_each(|c| lock.release(*c, world.below(2) == 0))
+        process().filter(|c| *c != me && held.contains(c)).for_each(|c| lock.release(c, world.below(2) == 0))
     };
     let mut held = Vec::from_iter(all.iter().copied().filter(|core| *core != me && world.below(2) == 0));
     reach(&held);
@@ -159,6 +159,13 @@ fn coordinate(
             release(&all);
             run(state, &all, &|state| state.downcast_mut::<State>().unwrap().is_busy = false);
             held.extend(&all);
+        }
+        if !claim.is_brief() && !has_all.get() && world.below(2) == 0 {
+            if !lock.widen_to_all(me, || false) {
+                break;
+            }
+            has_all.set(true);
+            all = process().collect();
         }
     }
     world.commits.borrow_mut().push(transaction);

@@ -75,30 +75,27 @@ impl Core {
         Ok(())
     }
 
-    /// Begins a transaction on all cores if nothing else has to run on this one before that.
-    pub fn begin_at_once(&mut self) -> bool {
-        let (own, process) = (self.env.index(), self.env.process().clone());
-        if !process.coordinator_lock().ask(own, &CoreSet::ALL) {
-            process.coordinator_lock().unlock(own);
+    /// Makes the running request a transaction on all cores, unless something else has to run on its cores before that, or a
+    /// script of another is suspended.
+    pub fn widen_to_all(&mut self) -> bool {
+        let (own, process, had_lock) =
+            (self.env.index(), self.env.process().clone(), self.coordinator.has_lock());
+        let is_busy = || process.suspended_scripts().load(SeqCst) > self.coordinator.is_suspended.into();
+        if !process.coordinator_lock().widen_to_all(own, is_busy) {
+            if !had_lock {
+                process.coordinator_lock().unlock(own);
+            }
             return false;
         }
         note_lock(self, &CoreSet::ALL);
-        let is_free = !process.is_stopping() && !self.mesh.gates().hold(own);
-        if is_free {
-            self.resume_cross_core()
+        if had_lock {
+            probe::mark(Mark::TransactionTakesAllCores);
+        } else if process.is_stopping() || self.mesh.gates().hold(own) {
+            close(self);
         } else {
-            close(self)
+            self.resume_cross_core();
         }
-        is_free
-    }
-
-    /// Gives the open transaction the lock on all cores, if it need not let go of its own for that.
-    pub fn widen_to_all(&mut self) -> bool {
-        let is_granted = self.env.process().coordinator_lock().widen_to_all(self.env.index());
-        if is_granted {
-            note_lock(self, &CoreSet::ALL);
-        }
-        is_granted
+        self.coordinator.has_lock()
     }
 
     /// Whether the open transaction may send jobs to `cores`, which must be distinct. If not, it has a [`Miss`].

@@ -31,9 +31,6 @@ const RETRY: Duration = Duration::from_millis(1);
 /// How long it does so between two steps of a shutdown that waits no longer. The other script may need this core to end.
 const TURN: Duration = Duration::from_millis(20);
 
-/// How often a transaction tries to get all cores before it lets go of its own.
-const WIDENINGS: u32 = 8;
-
 /// Slots in ascending order.
 pub type Slots = SmallVec<[Slot; 1]>;
 
@@ -94,7 +91,7 @@ fn leave_slots(core: &mut Core) -> CommandResult {
     scripting.strays.insert(name.clone());
     if core.env.process().core_count() == 1 {
         core.resume_cross_core();
-    } else if !lock_at_once(core) {
+    } else if !core.widen_to_all() {
         probe::mark(Mark::ScriptIsInterrupted);
         let running = core.scripting.running_mut();
         let is_first = running.is_some_and(|running| !mem::replace(&mut running.is_interrupted, true));
@@ -114,21 +111,6 @@ fn leave_slots(core: &mut Core) -> CommandResult {
     core.telemetry.count_way(Way::Locked);
     core.scripting.running.iter_mut().for_each(|running| running.is_cross_core = true);
     Ok(())
-}
-
-/// Takes the lock on all cores if no other request has to run on those of the script before that.
-fn lock_at_once(core: &mut Core) -> bool {
-    if !core.coordinator.has_lock() {
-        return core.begin_at_once();
-    }
-    for _ in 0..probe::limit(WIDENINGS, 1) {
-        if core.widen_to_all() {
-            probe::mark(Mark::TransactionTakesAllCores);
-            return true;
-        }
-        thread::sleep(RETRY);
-    }
-    false
 }
 
 /// Ends the first part of a cross-core transaction, if one is open. Returns its cores.
