@@ -204,7 +204,7 @@ pub fn adopt_users(core: &mut Core, running: Option<&mut Client>) {
 /// Runs `request` for a client that is not in the table. While it waits for the coordinator lock, the jobs of siblings can bring
 /// newer users, which the client gets afterwards.
 #[inline(always)]
-pub fn with_later_users<R>(
+pub fn run_and_refresh_user<R>(
     core: &mut Core,
     client: &mut Client,
     request: impl FnOnce(&mut Core, &mut Client) -> R,

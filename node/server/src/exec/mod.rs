@@ -37,7 +37,7 @@ use crate::client::exec_context::ExecContext;
 use crate::client::transaction::{Queued, exec_abort_for};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::handlers::client::apply_missed_kills;
-use crate::connections::permissions::with_later_users;
+use crate::connections::permissions::run_and_refresh_user;
 use crate::core::Core;
 use crate::definitions::indexes;
 use crate::exec::admission::check_client;
@@ -54,7 +54,7 @@ use crate::{eviction, ingress, migration};
 impl Core {
     /// Runs one request of `client`, or queues, forwards, refuses or postpones it.
     fn run_request(&mut self, client: &mut Client, args: &Args<'_>, read: ResolvedRequest) {
-        with_later_users(self, client, |core, client| core.run_and_reply(client, args, read));
+        run_and_refresh_user(self, client, |core, client| core.run_and_reply(client, args, read));
         apply_missed_kills(self, client);
         write_deferred_pushes(self, client);
     }

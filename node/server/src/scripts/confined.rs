@@ -27,13 +27,38 @@ pub enum ScriptKeys {
     /// It uses only those that it declares.
     Declared,
     /// It would be confined, but it uses the reply of PUBLISH. So it holds the subscribers of
-    /// [`Scripting::each_counted_channel`] too, as a transaction does.
+    /// [`KnownCall::counted_channels`] too, as a transaction does.
     Counting,
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
-    /// It also uses literal keys or elements of ARGV that it does not declare; see [`Scripting::each_named_key`].
+    /// It also uses literal keys or elements of ARGV that it does not declare; see [`KnownCall::named_keys`].
     Named,
     Unknown,
+}
+
+/// A script or function with its KEYS and ARGV.
+pub struct KnownCall<'a> {
+    code: Code,
+    tables: [&'a [&'a [u8]]; 2],
+}
+
+impl KnownCall<'_> {
+    /// The literal keys and the elements of ARGV that it may use as keys.
+    pub fn named_keys(&self) -> impl Iterator<Item = &[u8]> {
+        Summary::of(self.code.text()).named_keys(self.tables)
+    }
+
+    /// The known channels whose receivers it may count.
+    pub fn counted_channels(&self) -> impl Iterator<Item = &[u8]> {
+        let channels = Summary::of(self.code.text()).counted_channels(self.tables[1]);
+        channels.filter_map(|channel| channel.names(self.tables)).flatten()
+    }
+
+    /// Whether it neither counts the receivers of a message nor looks for keys by a pattern.
+    pub fn needs_only_keys(&self) -> bool {
+        let summary = Summary::of(self.code.text());
+        summary.patterns.is_empty() && summary.counted_channels(self.tables[1]).next().is_none()
+    }
 }
 
 impl Scripting {
@@ -100,25 +125,9 @@ impl Scripting {
         }
     }
 
-    /// Calls `each` with the keys of a call that the text of its script shows.
-    pub fn each_named_key(&self, command: CommandRef, args: &Args<'_>, each: impl FnMut(&[u8])) {
-        let Some((code, tables)) = self.known_code(command, args).zip(keys_and_argv(args)) else { return };
-        Summary::of(code.text()).named_keys(tables).for_each(each);
-    }
-
-    /// Whether a call neither counts the receivers of a message nor looks for keys by a pattern.
-    pub fn needs_only_keys(&self, command: CommandRef, args: &Args<'_>) -> bool {
-        self.known_code(command, args).zip(keys_and_argv(args)).is_some_and(|(code, [_, argv])| {
-            let summary = Summary::of(code.text());
-            summary.patterns.is_empty() && summary.counted_channels(argv).next().is_none()
-        })
-    }
-
-    /// Calls `each` with the known channels whose receivers a call may count.
-    pub fn each_counted_channel(&self, command: CommandRef, args: &Args<'_>, each: impl FnMut(&[u8])) {
-        let Some((code, tables)) = self.known_code(command, args).zip(keys_and_argv(args)) else { return };
-        let channels = Summary::of(code.text()).counted_channels(tables[1]);
-        channels.filter_map(|channel| channel.names(tables)).flatten().for_each(each);
+    /// A call with its script, if this core has that and the number of keys is right.
+    pub fn known_call<'a>(&self, command: CommandRef, args: &'a Args<'_>) -> Option<KnownCall<'a>> {
+        Some(KnownCall { code: self.known_code(command, args)?, tables: keys_and_argv(args)? })
     }
 
     /// The warrant of a call that runs as a confined one. It is empty if the call has the text.

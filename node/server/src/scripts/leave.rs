@@ -43,7 +43,7 @@ pub fn end_reservation(core: &mut Core) {
 
 /// Fails the rest of a transaction whose script has let go of its cores, and has given up waiting for the lock.
 #[inline]
-pub fn check_cores(core: &Core) -> CommandResult {
+pub fn check_lock_is_kept(core: &Core) -> CommandResult {
     let state = &core.scripting;
     let has_lost_cores = !state.reserved.is_empty() && !core.coordinator.is_open() && !state.is_running();
     if has_lost_cores { Err(state.busy()) } else { Ok(()) }

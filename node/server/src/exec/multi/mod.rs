@@ -65,7 +65,7 @@ fn run_queue(
         let args = &Args::from_buffers(&words, &queued.args);
         let (mark, user) = (client.reply().mark(), client.user().id());
         let context = ExecContext { may_block: false, ..context_of(core, client) };
-        let outcome = scripts::check_cores(core)
+        let outcome = scripts::check_lock_is_kept(core)
             .and_then(|()| permissions::permit_in_exec(core, client, queued.command, args))
             .and_then(|()| core.call_once(client, queued.command, args, slot, context));
         if let Err(error) = outcome {
@@ -110,7 +110,7 @@ pub fn resume_transaction(
     let session = caller.context.session;
     let is_own = session.core == core.env.index();
     if let Some(mut client) = is_own.then(|| core.clients.take(session)).flatten() {
-        let whole = permissions::with_later_users(core, &mut client, |core, client| {
+        let whole = permissions::run_and_refresh_user(core, &mut client, |core, client| {
             run_rest(core, client, caller, rest)
         });
         write_deferred_pushes(core, &mut client);

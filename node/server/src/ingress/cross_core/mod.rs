@@ -221,12 +221,12 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     }
     let mut cores =
         CoreSet::from_iter(keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]));
-    if script == Some(ScriptKeys::Counting) {
-        core.scripting
-            .each_counted_channel(command, args, |name| cores.extend(core.shared.subscribers(name)));
-    }
-    if script == Some(ScriptKeys::Named) {
-        core.scripting.each_named_key(command, args, |key| cores.extend(owner_of(key)));
+    match script.and_then(|keys| Some((keys, core.scripting.known_call(command, args)?))) {
+        Some((ScriptKeys::Counting, call)) => {
+            cores.extend(call.counted_channels().flat_map(|name| core.shared.subscribers(name)))
+        }
+        Some((ScriptKeys::Named, call)) => cores.extend(call.named_keys().filter_map(owner_of)),
+        _ => {}
     }
     let is_brief = matches!(script, None | Some(ScriptKeys::Confined | ScriptKeys::Counting));
     if is_brief { cores } else { cores.lasting() }

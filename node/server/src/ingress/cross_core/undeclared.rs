@@ -37,11 +37,12 @@ pub(super) fn reserve_slots(
         slots.extend(keys_of(command, args).into_iter().map(key_slot));
         if command.is_script() {
             let keys = core.scripting.keys_of(core.env.config(), command, args);
-            if keys == ScriptKeys::Named {
-                core.scripting.each_named_key(command, args, |key| slots.push(key_slot(key)));
+            let call = core.scripting.known_call(command, args);
+            if let (ScriptKeys::Named, Some(call)) = (keys, &call) {
+                slots.extend(call.named_keys().map(key_slot));
             }
             has_undeclared |= matches!(keys, ScriptKeys::Named | ScriptKeys::Tagged);
-            needs_only_keys &= core.scripting.needs_only_keys(command, args);
+            needs_only_keys &= call.is_some_and(|call| call.needs_only_keys());
         }
     });
     if !has_undeclared {
