@@ -13,6 +13,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use resp::{Proto, Reply};
 
+use crate::catalog::Catalog;
 use crate::convert::error_line;
 use crate::fiber::{CoreChannel, Fiber, Suspended};
 use crate::functions::{Function, Functions, Library, Metadata};
@@ -73,6 +74,12 @@ impl Engine {
         }
     }
 
+    /// Has a new engine list its scripts in `catalog`.
+    pub fn with_catalog(mut self, catalog: Catalog) -> Engine {
+        self.scripts.catalog = catalog;
+        self
+    }
+
     /// A new engine with the same settings, scripts, libraries and statistics. It can run scripts while this one is
     /// suspended in one. A [`Script`] or [`Function`] runs only on the engine in which it was found. Libraries are
     /// loaded again, so their local variables start anew.
@@ -92,7 +99,7 @@ impl Engine {
     fn load_code_of(&mut self, other: &Engine) -> Result<(), String> {
         self.scripts = match other.eval {
             Some(_) => self.eval()?.0.with(|stack| other.scripts.copy_to(stack))?,
-            None => Scripts::with_evicted(other.scripts.evicted()),
+            None => other.scripts.successor(),
         };
         let load = |library: &Library| self.load_library(&library.code, &mut |_| Answer::Continue);
         let libraries: Vec<Library> = other.libraries().map(load).collect::<Result<_, _>>()?;
@@ -152,9 +159,9 @@ impl Engine {
     /// Deletes all scripts. Panics if one is running.
     pub fn flush_scripts(&mut self) {
         assert!(!self.is_running(), "a running script is not forgotten");
-        let evicted = self.scripts.evicted();
+        *self.scripts.catalog.texts() = Default::default();
         self.eval = None;
-        self.scripts = Scripts::with_evicted(evicted);
+        self.scripts = self.scripts.successor();
     }
 
     /// Starts a script. The reply is written in `proto`, the client's protocol version.

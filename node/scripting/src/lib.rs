@@ -6,10 +6,11 @@
 //!
 //! Layers, from the bottom: `lua` is a safe wrapper of the C library. `sandbox` defines the environment of scripts.
 //! `api` and `libs` implement Redis's functions. `convert` converts between RESP and Lua values. `fiber` is the stack
-//! that scripts run on. `scripts` and `functions` store compiled code, and `outline` reads
-//! which commands a script can call.
+//! that scripts run on. `scripts` and `functions` store compiled code, `catalog` shows its texts to other threads, and
+//! `outline` reads which commands a script can call.
 
 mod api;
+mod catalog;
 mod convert;
 mod engine;
 mod fiber;
@@ -27,6 +28,7 @@ mod scripts;
 mod step;
 mod text;
 
+pub use catalog::Catalog;
 pub use engine::{Engine, Settings, Usage};
 pub use flags::Flags;
 pub use functions::{Function, Library};

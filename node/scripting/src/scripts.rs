@@ -12,6 +12,7 @@ use bytes::Bytes;
 use sha1_smol::Sha1;
 use store::hash::Seeded;
 
+use crate::catalog::Catalog;
 use crate::flags::{Flags, read_shebang};
 use crate::lua::{RegistryRef, Stack};
 use crate::text::Text;
@@ -20,7 +21,7 @@ use crate::text::Text;
 const EVALUATED_MAX: usize = 500;
 
 /// A SHA-1 digest.
-type Digest = [u8; 20];
+pub(crate) type Digest = [u8; 20];
 
 /// A compiled script.
 #[derive(Debug)]
@@ -50,12 +51,13 @@ pub(crate) struct Scripts {
     /// Total size of the script texts, in bytes.
     bytes: usize,
     evicted: u64,
+    pub catalog: Catalog,
 }
 
 impl Scripts {
-    /// Creates an empty cache that continues the count of evicted scripts.
-    pub fn with_evicted(evicted: u64) -> Scripts {
-        Scripts { evicted, ..Scripts::default() }
+    /// Creates an empty cache that continues the count of evicted scripts and the catalog of this one.
+    pub fn successor(&self) -> Scripts {
+        Scripts { evicted: self.evicted, catalog: self.catalog.clone(), ..Scripts::default() }
     }
 
     /// Finds a script by its SHA-1, in hexadecimal digits of any case.
@@ -100,13 +102,14 @@ impl Scripts {
         self.bytes += body.len();
         self.by_digest.insert(digest.bytes(), script.clone());
         self.by_body.insert(script.body.clone(), script.clone());
+        self.catalog.texts().insert(digest.bytes(), copy);
         self.mark_run(&script);
         Ok(script)
     }
 
     /// Compiles all scripts in another state. They are evicted there in the same order as here.
     pub fn copy_to(&self, stack: &mut Stack<'_>) -> Result<Scripts, String> {
-        let mut copy = Scripts::with_evicted(self.evicted);
+        let mut copy = self.successor();
         for script in self.by_digest.values() {
             copy.load(stack, &script.body, true)?.last_run.set(script.last_run.get());
         }
@@ -133,6 +136,7 @@ impl Scripts {
         self.by_body.remove(&script.body);
         if let Some(digest) = read_digest(script.sha.as_bytes()) {
             self.by_digest.remove(&digest);
+            self.catalog.texts().remove(&digest);
         }
         stack.release(&script.function);
         self.evicted += 1;
@@ -160,7 +164,7 @@ impl Scripts {
 }
 
 /// Parses forty hexadecimal digits.
-fn read_digest(sha: &[u8]) -> Option<Digest> {
+pub(crate) fn read_digest(sha: &[u8]) -> Option<Digest> {
     if sha.len() != 2 * size_of::<Digest>() {
         return None;
     }
@@ -195,6 +199,10 @@ mod tests {
         scripts.mark_run(&script);
         load(&mut scripts, 501, false);
         assert!(scripts.of_sha(second.as_bytes()).is_none());
+        assert_eq!(
+            [&first, &second].map(|sha| scripts.catalog.text_of(sha.as_bytes())),
+            [Some(b"return 1".into()), None]
+        );
         assert!(scripts.of_sha(first.as_bytes()).is_some() && scripts.of_sha(kept.as_bytes()).is_some());
         assert_eq!((scripts.len(), scripts.evicted()), (501, 1));
         assert_eq!(load(&mut scripts, 2, false), second);

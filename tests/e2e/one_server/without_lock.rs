@@ -139,7 +139,7 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
 }
 
 #[test]
-fn a_script_that_eval_has_brought_to_one_core_takes_the_lock_once() {
+fn a_script_that_eval_has_brought_to_one_core_takes_no_lock_on_the_others() {
     let (server, script) = (Server::start(4, &[]), "return redis.call('INCR', ARGV[1])");
     let mut clients = [0, 1, 2, 3].map(|core| server.client_on(core));
     let sha = clients[0].call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", script]).text();
@@ -148,7 +148,7 @@ fn a_script_that_eval_has_brought_to_one_core_takes_the_lock_once() {
     for (client, key) in clients.iter_mut().zip(KEYS) {
         expect(client, &format!("EVALSHA {sha} 1 {key} {key}"), ":");
     }
-    assert_eq!(lock_count(&mut clients[0]), before + 1);
+    assert_eq!(lock_count(&mut clients[0]), before);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use config::Config;
+use scripting::Catalog;
 
 use crate::cluster_node::trunks::Mail;
 use crate::coordinator::Turns;
@@ -33,6 +34,8 @@ pub struct Shared {
     pub bus_mail: Arc<Mail>,
     /// The subscriptions of each core.
     pub directories: Vec<Arc<Directory>>,
+    /// The scripts of each core.
+    pub scripts: Arc<[Catalog]>,
     /// Some core has had a function library.
     pub has_definitions: AtomicBool,
     /// The definitions of the search indexes.
@@ -65,6 +68,7 @@ impl Shared {
             turns: Turns::new(cores),
             bus_mail: Arc::new(Mail::new(cores)),
             directories: (0..cores).map(|_| Arc::default()).collect(),
+            scripts: (0..cores).map(|_| Catalog::default()).collect(),
             has_definitions: AtomicBool::new(false),
             indexes: SharedIndexes::default(),
             memory: SharedMemory::new(cores),

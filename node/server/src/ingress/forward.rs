@@ -71,7 +71,7 @@ pub fn forward(
     let (words, with_warrant): (Words<'_>, Args<'_>);
     let args = match &warrant {
         Some(warrant) => {
-            words = args.iter().copied().chain([warrant.as_bytes()]).collect();
+            words = args.iter().copied().chain([&warrant[..]]).collect();
             with_warrant = Args::new(&words);
             &with_warrant
         }

@@ -66,7 +66,7 @@ pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool)
         }
         let mut header = frame::read_request_into(&mut frames, &mut words);
         let whole = &start[..start.len() - frames.len()];
-        if header.is_confined && !core.scripting.accept_warrant(header.command(), &Args::new(&words)) {
+        if header.is_confined && core.scripting.is_replaced(header.command(), &Args::new(&words)) {
             probe::mark(Mark::FunctionIsReplacedOnItsWay);
             header.is_confined = false;
             words.pop();
@@ -125,6 +125,9 @@ fn prefetch_frames(core: &Core, frames: &[u8]) -> usize {
 #[inline(always)]
 fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> bool {
     let header = request.header;
+    if header.command().is_script() {
+        core.scripting.fetch(header.command(), request.args);
+    }
     let mut admitted = admit_forwarded(core, request);
     let begins_script = matches!(admitted, Ok(None)) && !header.is_confined && header.command().is_script();
     if begins_script {

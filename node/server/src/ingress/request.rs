@@ -109,7 +109,8 @@ pub fn review_path(
     args: &Args<'_>,
     keys: KeySlots,
 ) -> Path {
-    let is_new = !client.in_multi() && core.scripting.learn(command, args);
+    let is_new =
+        core.scripting.fetch(command, args) || !client.in_multi() && core.scripting.learn(command, args);
     if is_new && path_of(core, client, command, args, keys) != Path::AnyCore {
         Path::Owner
     } else {

@@ -185,6 +185,18 @@ fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
 }
 
 #[test]
+fn evalsha_needs_no_answer_from_a_sibling_and_brings_no_flushed_script_back() {
+    let mut pair = Pair::new(|_| ());
+    let loader = pair.cores[1].connect();
+    let sha = pair.cores[1].request_words(loader, &["SCRIPT", "LOAD", "return 7"]).replace("$40 ", "");
+    assert_eq!(pair.send(&format!("EVALSHA {sha} 1 b")), ":7");
+    assert_eq!(pair.send("SCRIPT FLUSH"), "");
+    assert!(pair.cores[0].shared.scripts[1].text_of(sha.as_bytes()).is_none());
+    assert_eq!(pair.exchange(), "+OK");
+    assert!(pair.send(&format!("EVALSHA {sha} 1 b")).starts_with("-NOSCRIPT"));
+}
+
+#[test]
 fn a_script_that_uses_only_its_key_runs_on_the_core_of_that_key_without_the_lock() {
     const LIMITER: &str = "#!lua flags=no-cluster\nreturn redis.call('INCRBY', KEYS[1], #ARGV)";
     let mut pair = Pair::new(|_| ());

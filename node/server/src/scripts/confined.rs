@@ -3,11 +3,10 @@
 //! A script that has written cannot be undone, so that must be known beforehand. Its text proves it if every key of every
 //! command that it calls is an element of KEYS (`scripting::outline`).
 //!
-//! The core of the client has the proof, and the owner of the keys runs the call. So the call of a confined script takes a
-//! *warrant* along: the text of the script, or for a function the digest of the libraries, which the owner's gate must show.
+//! The core of the client has the proof, and the owner of the keys runs the call. A function may be replaced on the way. So
+//! a confined call takes a *warrant* along: the digest of the libraries, which for a function the owner's gate must show.
 
 use base::{hash_tag, key_slot};
-use bytes::Bytes;
 use commands::Args;
 use commands::glob::pattern_slot;
 use commands::table::{CommandRef, Run, ServerCommand};
@@ -15,7 +14,7 @@ use config::{Config, ParallelScripts};
 use scripting::Flags;
 
 use crate::scripts::Scripting;
-use crate::scripts::prepare::{Code, is_function};
+use crate::scripts::prepare::{Code, has_sha, is_function};
 use crate::scripts::reach::common_tag;
 use crate::scripts::summary::{Source, Summary};
 
@@ -83,6 +82,15 @@ impl Scripting {
             && self.engine.load_script(args[1], false).is_ok()
     }
 
+    /// The same for an EVALSHA whose script only siblings have.
+    pub fn fetch(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
+        let text = || self.catalogs.iter().find_map(|catalog| catalog.text_of(args[1]));
+        has_sha(command)
+            && !self.engine.is_running()
+            && self.engine.script_of_sha(args[1]).is_none()
+            && text().is_some_and(|text| self.engine.load_script(&text, false).is_ok())
+    }
+
     /// What this core knows of the keys of a call.
     pub fn keys_of(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> ScriptKeys {
         let Some(code) = self.known_code(command, args) else { return ScriptKeys::Unknown };
@@ -130,29 +138,20 @@ impl Scripting {
         Some(KnownCall { code: self.known_code(command, args)?, tables: keys_and_argv(args)? })
     }
 
-    /// The warrant of a call that runs as a confined one. It is empty if the call has the text.
-    pub fn warrant(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> Option<Warrant> {
+    /// The warrant of a call that runs as a confined one. It goes to the owner of the keys as a further argument.
+    pub fn warrant(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> Option<[u8; 4]> {
         let is_proof_used = config.ringmaster.ingress_parallel_scripts != ParallelScripts::Yes;
-        let code = self.known_code(command, args).filter(|code| Summary::of(code.text()).is_confined());
-        Some(match code.filter(|_| is_proof_used)? {
-            Code::Script(script) if args[1] == script.body => Warrant::Text(Bytes::new()),
-            Code::Script(script) => Warrant::Text(script.body.clone()),
-            Code::Function(_) => Warrant::Libraries(self.libraries_digest().to_le_bytes()),
-        })
+        let is_confined = Summary::of(self.known_code(command, args)?.text()).is_confined();
+        (is_proof_used && is_confined).then(|| self.libraries_digest().to_le_bytes())
     }
 
-    /// Takes the warrant of a sibling, which is the last of `args`. Returns false if the function is not confined here.
-    pub fn accept_warrant(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
-        if is_function(command) {
-            let function = self.engine.find_function(args[1]);
-            return function.is_none_or(|function| Summary::of(&function.text).is_confined());
-        }
-        let text = args[args.len() - 1];
-        if !text.is_empty() && self.engine.script_of_sha(args[1]).is_none() {
-            // It has compiled there. If memory is short here, the call fails with NOSCRIPT.
-            let _ = self.engine.load_script(text, false);
-        }
-        true
+    /// Whether a call with a warrant is that of a function which is not confined here.
+    pub fn is_replaced(&self, command: CommandRef, args: &Args<'_>) -> bool {
+        is_function(command)
+            && self
+                .engine
+                .find_function(args[1])
+                .is_some_and(|function| !Summary::of(&function.text).is_confined())
     }
 
     /// What stands for the libraries that this core runs. It must close its gate before that changes.
@@ -162,25 +161,10 @@ impl Scripting {
     }
 }
 
-/// What the call of a confined script takes to the owner of its keys, as a further argument.
-pub enum Warrant {
-    Text(Bytes),
-    Libraries([u8; 4]),
-}
-
-impl Warrant {
-    pub fn as_bytes(&self) -> &[u8] {
-        match self {
-            Warrant::Text(text) => text,
-            Warrant::Libraries(digest) => digest,
-        }
-    }
-
-    /// The digest that a call with a warrant needs, if it is that of a function.
-    #[inline]
-    pub fn libraries_of(command: CommandRef, args: &Args<'_>) -> Option<u32> {
-        is_function(command).then(|| args[args.len() - 1].try_into().ok())?.map(u32::from_le_bytes)
-    }
+/// The digest that a call with a warrant needs, if it is that of a function.
+#[inline]
+pub fn needed_libraries(command: CommandRef, args: &Args<'_>) -> Option<u32> {
+    is_function(command).then(|| args[args.len() - 1].try_into().ok())?.map(u32::from_le_bytes)
 }
 
 /// KEYS and ARGV of a call; `None` if its number of keys is wrong.

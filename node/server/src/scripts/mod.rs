@@ -45,6 +45,7 @@ use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use base::probe::{self, Mark};
@@ -54,16 +55,16 @@ use commands::{Args, Error, table};
 use config::Config;
 pub use libraries::{LibraryChange, LibraryScope};
 use runtime::clock::TscInstant;
-use scripting::{Engine, Settings, Usage, Version};
+use scripting::{Catalog, Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
 use crate::core::Core;
 use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
-pub use crate::scripts::confined::{ScriptKeys, Warrant};
+pub use crate::scripts::confined::{ScriptKeys, needed_libraries};
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::{Slots, check_lock_is_kept, end_reservation};
-pub use crate::scripts::prepare::{run_script, script_of_sha};
+pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
@@ -127,6 +128,8 @@ pub struct Scripting {
     request_writes: bool,
     /// What TIME returns until the script is suspended, in unix microseconds.
     frozen_us: Option<u64>,
+    /// The scripts of each core. EVAL brings one only to the cores that it uses.
+    catalogs: Arc<[Catalog]>,
     /// The slots in which the scripts of the current request are expected to stay; see `leave`.
     reserved: Slots,
     /// The scripts and functions that have left such slots.
@@ -142,13 +145,15 @@ fn count_script(core: &mut Core, command: CommandRef, args: &Args<'_>, start: Ts
 }
 
 impl Scripting {
-    /// The initial state, without scripts.
-    pub fn new(config: &Config) -> Scripting {
+    /// The initial state of the core `own`, without scripts.
+    pub fn new(config: &Config, catalogs: Arc<[Catalog]>, own: u16) -> Scripting {
         let version =
             Version { redis: REDIS_VERSION, redis_number: REDIS_VERSION_NUMBER, server: "ringmaster" };
         let memory_limit = config.limits.lua_memory_limit;
         Scripting {
-            engine: Engine::new(Settings { version, memory_limit, seed: random_u64() as u32 }),
+            engine: Engine::new(Settings { version, memory_limit, seed: random_u64() as u32 })
+                .with_catalog(catalogs[usize::from(own)].clone()),
+            catalogs,
             libraries: libraries::Libraries::default(),
             running: None,
             suspended: None,

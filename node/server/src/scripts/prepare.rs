@@ -14,7 +14,6 @@ use scripting::{Flags, Function, Script, Step, Text};
 
 use crate::core::Core;
 use crate::definitions::may_lack_functions;
-use crate::mesh::sized_message::Parcel;
 use crate::scripts::drive::drive_script;
 use crate::scripts::nested::DENIED;
 use crate::scripts::summary::Summary;
@@ -141,6 +140,11 @@ pub(super) fn is_function(command: CommandRef) -> bool {
     matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo))
 }
 
+#[inline]
+pub(super) fn has_sha(command: CommandRef) -> bool {
+    matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo))
+}
+
 /// The script or function of a call, and the number of its keys.
 pub(super) fn find_code(
     core: &mut Core,
@@ -157,37 +161,13 @@ pub(super) fn find_code(
 }
 
 fn find_script(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result<Rc<Script>, Error> {
-    if let Some(script) = script_of_sha(core, command, args) {
-        return script;
+    if has_sha(command) {
+        if core.coordinator.has_lock() {
+            core.scripting.fetch(command, args);
+        }
+        return core.scripting.engine.script_of_sha(args[1]).ok_or(NO_SCRIPT);
     }
     core.scripting.engine.load_script(args[1], false).map_err(|text| Error::text(format!("ERR {text}")))
-}
-
-/// The script of an EVALSHA, whose flags this core knows afterwards. `None` for another command.
-pub fn script_of_sha(
-    core: &mut Core,
-    command: CommandRef,
-    args: &Args<'_>,
-) -> Option<Result<Rc<Script>, Error>> {
-    matches!(command.run, Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)).then(|| {
-        core.scripting.engine.script_of_sha(args[1]).or_else(|| fetch_script(core, args[1])).ok_or(NO_SCRIPT)
-    })
-}
-
-/// Within a cross-core transaction: loads a script that EVAL has brought to another core. All its cores get it, or each would
-/// take the lock for its first call.
-fn fetch_script(core: &mut Core, sha: &[u8]) -> Option<Rc<Script>> {
-    let cores = core.coordinator.has_lock().then(|| core.claimed_cores())?;
-    let bodies = core.on_cores(&cores, |core| {
-        let script = core.scripting.engine.script_of_sha(sha);
-        Parcel::new(|| script.as_ref().map(|script| script.body.to_vec()))
-    });
-    let body = bodies.into_iter().map(Parcel::open).fold(None, Option::or)?;
-    core.on_cores(&cores, |core| {
-        let engine = &mut core.scripting.engine;
-        _ = !engine.is_running() && engine.load_script(&body, false).is_ok()
-    });
-    core.scripting.engine.script_of_sha(sha)
 }
 
 /// Checks whether a script with these flags may run now. Without flags, each of its commands is checked instead.

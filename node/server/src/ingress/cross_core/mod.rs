@@ -49,7 +49,7 @@ use crate::ingress::log_order::{follows_earlier, is_logged, may_write};
 use crate::ingress::queued::is_message;
 use crate::process::env::Env;
 use crate::route;
-use crate::scripts::{ScriptKeys, end_reservation, script_of_sha, set_siblings_busy};
+use crate::scripts::{ScriptKeys, end_reservation, set_siblings_busy};
 use crate::writes::end_watches;
 
 /// A request whose cross-core transaction has begun.
@@ -239,8 +239,8 @@ pub(super) fn admit_command(
     args: &Args<'_>,
     context: ExecContext,
 ) -> Result<(), Obstacle> {
-    // An unknown script is reported when it runs.
-    _ = script_of_sha(core, command, args);
+    // Its flags count. An unknown script is reported when it runs.
+    core.scripting.fetch(command, args);
     admit_across_cores(core, Demand::request(command, core.flags_of(command, args)), args, context)?;
     whole::check_command(core, command, args).map_err(Obstacle::Route)
 }

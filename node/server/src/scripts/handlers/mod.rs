@@ -6,8 +6,8 @@
 pub mod function;
 pub mod script;
 
-use commands::CommandResult;
 use commands::table::ServerCommand;
+use commands::{CommandResult, Origin};
 
 use crate::client::call::Call;
 use crate::connections::handlers::describe;
@@ -40,6 +40,7 @@ pub fn eval(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// SCRIPT and FUNCTION subcommands.
 pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let is_first_of_all = call.client.origin() == Origin::Ingress && !call.client.is_internal();
     let (args, reply) = (call.args, call.client.reply_mut());
     match call.kind {
         ServerCommand::FunctionDelete => function::delete(core, call),
@@ -51,7 +52,7 @@ pub fn manage(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         ServerCommand::FunctionRestore => function::restore(core, call),
         ServerCommand::ScriptDebug => script::debug(args, reply),
         ServerCommand::ScriptExists => script::exists(&mut core.scripting, args, reply),
-        ServerCommand::ScriptFlush => script::flush(&mut core.scripting, args, reply),
+        ServerCommand::ScriptFlush => script::flush(&mut core.scripting, args, is_first_of_all, reply),
         ServerCommand::ScriptKill => script::kill(&mut core.scripting, false, reply),
         ServerCommand::ScriptLoad => script::load(&mut core.scripting, args, reply),
         ServerCommand::ScriptShow => script::show(&mut core.scripting, args, reply),

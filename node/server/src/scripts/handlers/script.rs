@@ -2,6 +2,7 @@
 
 use commands::{Args, CommandResult, Error};
 use resp::Reply;
+use scripting::Catalog;
 
 use crate::scripts::Scripting;
 
@@ -31,11 +32,20 @@ pub fn exists(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> 
 }
 
 /// SCRIPT FLUSH [ASYNC | SYNC]
-pub fn flush(scripting: &mut Scripting, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
+pub fn flush(
+    scripting: &mut Scripting,
+    args: &Args<'_>,
+    is_first_of_all: bool,
+    reply: &mut Reply,
+) -> CommandResult {
     match args.len() {
         2 => {}
         3 if args.is(2, "async") || args.is(2, "sync") => {}
         _ => return Err(FLUSH_OPTIONS),
+    }
+    if is_first_of_all {
+        // A core could fetch a script again from one that this command has yet to reach.
+        scripting.catalogs.iter().for_each(Catalog::withdraw_all);
     }
     scripting.engine.flush_scripts();
     reply.ok();
