@@ -302,6 +302,23 @@ fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
 }
 
 #[test]
+fn a_migration_or_a_pause_makes_no_script_wait_for_an_unrelated_core() {
+    let server = Server::start(4, &[]);
+    let (mut client, mut stalled) = (server.client_on(0), server.core(3));
+    let (slot, source) = (base::key_slot(b"d"), server.core(2).line("CLUSTER MYID").text());
+    expect(&mut server.core(1), &format!("CLUSTER SETSLOT {slot} IMPORTING {source}"), "+OK");
+    let mut paused = server.core(2);
+    expect(&mut paused, "PING", "+PONG");
+    expect(&mut client, "CONFIG SET busy-reply-threshold 0", "+OK");
+    send(&mut stalled, "EVAL \"redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 1 a");
+    wait_until("the core is stalled", || server.process.log().contains("it has begun"));
+    expect(&mut client, &format!("EVALSHA {:040} 1 c", 0), "-NOSCRIPT");
+    expect(&mut client, "EVAL \"return redis.call('INCR', ARGV[1] .. '')\" 0 c", ":1");
+    expect(&mut paused, "CLIENT PAUSE 600000 WRITE", "+OK");
+    expect(&mut client, "EVAL \"return redis.call('INCR', ARGV[1])\" 0 c", ":2");
+}
+
+#[test]
 fn a_key_does_not_expire_before_a_queued_transaction_that_keeps_it() {
     const READ: &str = "redis.call('GET',KEYS[1])";
     let script = format!("GET d;EVAL {READ} 1 a");

@@ -28,7 +28,6 @@ use store::DbIndex;
 pub use turns::{Turns, end_turn};
 
 use crate::process::session::SessionId;
-use crate::process::{CoreState, Counted, Process};
 
 /// Numbers of cores.
 pub type Cores = SmallVec<[u16; 8]>;
@@ -104,8 +103,6 @@ pub struct Coordinator {
     has_batch: bool,
     /// Cores whose transactions this one has held back. They are told when to try again.
     postponed: BTreeSet<u16>,
-    /// The states in which the process counts this core.
-    states: Counted,
 }
 
 impl Coordinator {
@@ -236,11 +233,5 @@ impl Coordinator {
         for core in mem::take(&mut self.postponed) {
             retry(core);
         }
-    }
-
-    /// Lets the process know whether this core is in a state.
-    #[inline]
-    pub fn publish(&mut self, process: &Process, state: CoreState, is_so: bool) {
-        process.core_states().set(&mut self.states, state, is_so);
     }
 }

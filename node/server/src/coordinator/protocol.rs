@@ -133,8 +133,8 @@ impl Core {
         if !process.has_ingress() {
             return Ok(());
         }
-        self.coordinator.publish(&process, CoreState::HoldsWrites, true);
-        self.coordinator.publish(&process, CoreState::StopsScripts, true);
+        process.core_states().set(self.env.index(), CoreState::HoldsWrites, true);
+        process.core_states().set(self.env.index(), CoreState::StopsScripts, true);
         if self.coordinator.in_transaction() || self.propagation.in_batch() || !has_siblings(self) {
             return Ok(());
         }

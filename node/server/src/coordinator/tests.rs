@@ -5,7 +5,6 @@ use base::Slot;
 use crate::coordinator::{CoreSet, distinct};
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::process::CoreState;
 use crate::process::session::SessionId;
 
 #[test]
@@ -83,16 +82,4 @@ fn a_postponed_coordinator_is_told_once_to_try_again() {
     mesh.send_early();
     assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryTransactions))));
     assert!(cores[1].mesh.next().is_none());
-}
-
-#[test]
-fn a_core_is_counted_once_however_often_it_publishes() {
-    let Core { coordinator, env, .. } = &mut Core::for_test();
-    for _ in 0..2 {
-        coordinator.publish(env.process(), CoreState::HoldsWrites, true);
-    }
-    assert!(env.process().any_core(CoreState::HoldsWrites) && !env.process().any_core(CoreState::Refuses));
-    coordinator.publish(env.process(), CoreState::HoldsWrites, false);
-    coordinator.publish(env.process(), CoreState::Refuses, true);
-    assert!(!env.process().any_core(CoreState::HoldsWrites) && env.process().any_core(CoreState::Refuses));
 }

@@ -114,16 +114,16 @@ impl Core {
             || self.migration.may_hold_writes()
             || self.migration.importing_slots().next().is_some()
             || self.cluster.has_open_slots() && self.cluster.myself().is_master();
-        let refuses = owner_refuses_commands(self);
-        self.coordinator.publish(self.env.process(), CoreState::HoldsWrites, holds);
-        self.coordinator.publish(self.env.process(), CoreState::Refuses, refuses);
+        let (states, own) = (self.env.process().core_states(), self.env.index());
+        states.set(own, CoreState::HoldsWrites, holds);
+        states.set(own, CoreState::Refuses, owner_refuses_commands(self));
         let stops = holds
             && (is_paused
                 || self.migration.stops_scripts()
                 || self.cluster.unsettled_moves().next().is_some());
-        self.coordinator.publish(self.env.process(), CoreState::StopsScripts, stops);
-        self.coordinator.publish(self.env.process(), CoreState::HasReplicas, self.cluster.has_replicas());
-        self.coordinator.publish(self.env.process(), CoreState::HasDatabases, self.data.keys().span() > 1);
+        states.set(own, CoreState::StopsScripts, stops);
+        states.set(own, CoreState::HasReplicas, self.cluster.has_replicas());
+        states.set(own, CoreState::HasDatabases, self.data.keys().span() > 1);
     }
 
     /// Continues eviction, and holds back writes while siblings are behind with their messages.

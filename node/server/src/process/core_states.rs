@@ -1,8 +1,7 @@
-//! How many cores are in each of the states that their siblings must know of without asking.
+//! Which cores are in each of the states that their siblings must know of without asking.
 
-use std::mem;
-use std::sync::atomic::AtomicIsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicIsize};
 
 /// Such a state.
 #[derive(Clone, Copy)]
@@ -21,25 +20,52 @@ pub enum CoreState {
 
 const STATES: usize = CoreState::HasDatabases as usize + 1;
 
-/// The states in which one core is counted.
-pub type Counted = [bool; STATES];
-
-/// The number of cores in each state.
-#[derive(Default)]
-pub struct CoreStates([AtomicIsize; STATES]);
+/// The states of all cores. They rarely change, and each core changes only its own.
+pub struct CoreStates {
+    by_core: Box<[[AtomicBool; STATES]]>,
+    /// The number of cores in each state.
+    counts: [AtomicIsize; STATES],
+}
 
 impl CoreStates {
+    pub fn new(cores: usize) -> CoreStates {
+        CoreStates { by_core: (0..cores).map(|_| Default::default()).collect(), counts: Default::default() }
+    }
+
     /// Whether any core is in this state.
     #[inline]
     pub fn any(&self, state: CoreState) -> bool {
-        self.0[state as usize].load(Relaxed) > 0
+        self.counts[state as usize].load(Relaxed) > 0
     }
 
-    /// Notes whether a core is in this state.
+    /// Whether `core` is in this state.
     #[inline]
-    pub fn set(&self, counted: &mut Counted, state: CoreState, is_so: bool) {
-        if mem::replace(&mut counted[state as usize], is_so) != is_so {
-            self.0[state as usize].fetch_add(if is_so { 1 } else { -1 }, Relaxed);
+    pub fn is(&self, core: u16, state: CoreState) -> bool {
+        self.by_core[usize::from(core)][state as usize].load(Relaxed)
+    }
+
+    /// Notes whether `core` is in this state.
+    #[inline]
+    pub fn set(&self, core: u16, state: CoreState, is_so: bool) {
+        if self.is(core, state) != is_so {
+            self.by_core[usize::from(core)][state as usize].store(is_so, Relaxed);
+            self.counts[state as usize].fetch_add(if is_so { 1 } else { -1 }, Relaxed);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CoreState::{HoldsWrites, Refuses};
+    use super::*;
+
+    #[test]
+    fn a_core_is_counted_once_however_often_it_sets_a_state() {
+        let states = CoreStates::new(2);
+        (0..2).for_each(|_| states.set(1, HoldsWrites, true));
+        assert!(states.any(HoldsWrites) && !states.any(Refuses));
+        assert_eq!([0, 1].map(|core| states.is(core, HoldsWrites)), [false, true]);
+        states.set(1, HoldsWrites, false);
+        assert!(!states.any(HoldsWrites));
     }
 }

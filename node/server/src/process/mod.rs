@@ -43,7 +43,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use acl::Users;
 use cluster::ProcessId;
 use config::{Config, SharedConfig};
-pub use core_states::{CoreState, CoreStates, Counted};
+pub use core_states::{CoreState, CoreStates};
 pub use location::CoreLocation;
 pub use logging::{configure_log, fatal, open_log};
 use runtime::clock::SteadyClock;
@@ -131,7 +131,7 @@ impl Process {
             storage: Storage::default(),
             coordinator_lock: CoordinatorLock::new(cores.len(), threads),
             suspended_scripts: AtomicUsize::new(0),
-            core_states: CoreStates::default(),
+            core_states: CoreStates::new(cores.len()),
             client_moves: ClientMoves::new(cores.len()),
             run_id,
             executable,

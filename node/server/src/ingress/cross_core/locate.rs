@@ -155,7 +155,7 @@ pub fn admit_across_cores(
     if command.is_definition()
         && !(context.origin == commands::Origin::Ingress && core.cluster.is_process_of_replicas())
     {
-        return ask_all_cores(core, question, ask_for_definition);
+        return ask_cores(core, &core.all_cores(), question, ask_for_definition);
     }
     // A message touches no data, and scripts send many.
     let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB)
@@ -166,13 +166,16 @@ pub fn admit_across_cores(
         || command.is_definition()
         || counts_moving_keys(&core.env, command)
     {
-        return ask_all_cores(core, question, ask);
+        return ask_cores(core, &core.all_cores(), question, ask);
     }
     if may_roam(core)
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)
         && (core.env.process().any_core(CoreState::HoldsWrites) || core.shared.shutdown.is_requested())
     {
-        ask_all_cores(core, question, ask)?;
+        // Any other core waits for the lock before it holds writes back; see `Core::announce_obstacle`.
+        let (mut cores, states) = (core.all_cores(), core.env.process().core_states());
+        cores.retain(|one| core.shared.shutdown.is_requested() || states.is(*one, CoreState::HoldsWrites));
+        ask_cores(core, &cores, question, ask)?;
     }
     match &keys_of(command, args)[..] {
         [] => admission::check_owner(core, demand, false),
@@ -187,12 +190,13 @@ pub(super) fn may_roam(core: &Core) -> bool {
 
 type Answer = Parcel<Result<(), Obstacle>>;
 
-fn ask_all_cores(
+fn ask_cores(
     core: &mut Core,
+    cores: &[u16],
     question: Question,
     ask: fn(&mut Core, Question) -> Answer,
 ) -> Result<(), Obstacle> {
-    let answers = core.visit_cores(&core.all_cores(), |core| ask(core, question));
+    let answers = core.visit_cores(cores, |core| ask(core, question));
     let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
     answers.into_iter().collect()
 }

@@ -32,7 +32,7 @@ pub(super) fn reserve_slots(
     if core.coordinator.is_brief() {
         return true;
     }
-    let (mut slots, mut has_undeclared, mut needs_only_keys) = (Slots::new(), false, true);
+    let (mut slots, mut has_named, mut has_tagged, mut needs_only_keys) = (Slots::new(), false, false, true);
     each_command(client, command, args, |command, args| {
         slots.extend(keys_of(command, args).into_iter().map(key_slot));
         if command.is_script() {
@@ -41,11 +41,12 @@ pub(super) fn reserve_slots(
             if let (ScriptKeys::Named, Some(call)) = (keys, &call) {
                 slots.extend(call.named_keys().map(key_slot));
             }
-            has_undeclared |= matches!(keys, ScriptKeys::Named | ScriptKeys::Tagged);
+            has_named |= keys == ScriptKeys::Named;
+            has_tagged |= keys == ScriptKeys::Tagged;
             needs_only_keys &= call.is_some_and(|call| call.needs_only_keys());
         }
     });
-    if !has_undeclared {
+    if !has_named && !has_tagged {
         return true;
     }
     slots.sort_unstable();
@@ -58,5 +59,5 @@ pub(super) fn reserve_slots(
     }
     core.mesh.gates().reserve(slots.first().copied());
     core.scripting.set_reserved(slots);
-    owners.is_some() && needs_only_keys && !may_be_stopped(core, true) || core.coordinator.require_all()
+    owners.is_some() && needs_only_keys && !may_be_stopped(core, has_tagged) || core.coordinator.require_all()
 }
