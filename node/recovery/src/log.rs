@@ -49,7 +49,7 @@ pub struct Log {
     /// Complete commands follow the end.
     pub has_later_commands: bool,
     /// It goes on with another run, whose positions are not comparable.
-    pub(crate) has_later_run: bool,
+    pub has_later_run: bool,
     /// Such a run has moved slots.
     pub(crate) is_pinned: bool,
 }
@@ -120,7 +120,14 @@ pub(crate) fn read_all(config: &Config, homes: &mut [Home], second: Option<u64>)
     let first = homes.iter().filter_map(|home| home.log.first_anchor.clone()).min_by_key(|anchor| anchor.run);
     let first = first.filter(|_| !homes.iter().any(|home| home.log.is_rewritten));
     let last_run = |home: &Home| Some(home.log.anchor.as_ref().or(first.as_ref())?.run);
-    let run = homes.iter().filter(|home| is_damaged(home)).filter_map(last_run).min();
+    let may_be_truncated = |home: &Home| {
+        config.ringmaster.load_mismatched_files == MismatchedFiles::Rewind
+            && home.role != Role::Spare
+            && !home.log.is_outdated
+            && home.log.anchor.as_ref().is_some_and(|anchor| anchor.node == home.node)
+    };
+    let run =
+        homes.iter().filter(|home| is_damaged(home) || may_be_truncated(home)).filter_map(last_run).min();
     if run.is_some() && homes.iter().any(|home| last_run(home) > run) {
         read(homes, run);
     }

@@ -147,16 +147,22 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
         *mismatch;
     let Home { log, node, has_manifest, .. } = &homes[usize::from(core)];
     let as_is = "set load-mismatched-files to as-is for one start: each core then loads what it has, and transactions may be incomplete";
+    let rewind =
+        "set load-mismatched-files to rewind for one start, which takes all cores back to that point";
     let (what, way_out, summary) = match mismatch {
+        Mismatch::OtherRun { found: Some(own), witness, run, .. } if !log.is_corrupt() && own.node == *node && own.run < *run => (
+            format!("is older than that of core {witness}, or truncated: it ends before the last start"),
+            format!("{rewind}, unless an AOF was rewritten since. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
+            format!("is truncated, or older than that of core {witness}"),
+        ),
         // A damaged log lacks the run only if a rewrite keeps the others from going back as far.
-        Mismatch::OtherRun { found, witness, run, .. } if !log.is_corrupt() => (
+        Mismatch::OtherRun { found, witness, .. } if !log.is_corrupt() => (
             match found {
                 None if !has_manifest => "is missing, or has no manifest".to_owned(),
                 None => "was emptied, or was not written by this process".to_owned(),
                 Some(Anchor { node: writer, core, .. }) if writer != node => {
                     format!("was written by core {core} with the node ID {writer}, and not by this one")
                 }
-                Some(Anchor { run: own, .. }) if own < run => format!("is older than that of core {witness}"),
                 Some(_) => format!("does not belong to that of core {witness}"),
             },
             format!("{as_is}. Or set appendonly to no, which loads the last snapshot"),
@@ -169,7 +175,6 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
                  least {bytes} bytes are missing",
                 last.display()
             );
-            let rewind = "set load-mismatched-files to rewind for one start, which takes all cores back to that point";
             (what, format!("{rewind}. Or {as_is}"), format!("lacks at least {bytes} bytes at its end"))
         }
         _ => (

@@ -214,6 +214,30 @@ fn an_aof_that_does_not_belong_to_the_others_is_named_and_the_advice_works() {
 }
 
 #[test]
+fn all_cores_go_back_to_an_aof_that_is_cut_before_the_last_start() {
+    for is_repaired in [false, true] {
+        let mut pair = Pair::with_aof("everysec");
+        for value in ["first", "second", "third"] {
+            pair.ask(&format!("MSET a {value} b {value}"));
+            assert!(pair.process.end());
+            pair.restart(&[]);
+        }
+        assert!(pair.process.end());
+        pair.cut_at(1, "second");
+        assert_names(&pair.refusal(&[]), &["Core 1", "truncated", "rewind"]);
+        if is_repaired {
+            pair.ctl(&["repair", "--yes"]).unwrap();
+        } else {
+            pair.restart(&["--load-mismatched-files", "rewind"]);
+            pair.process.kill();
+            assert!(fs::read_to_string(&pair.files(0, ".kept-")[0]).unwrap().contains("third"));
+        }
+        pair.restart(&[]);
+        assert_eq!(pair.ask("MGET a b"), "*[first, first]");
+    }
+}
+
+#[test]
 fn an_incremental_file_that_is_listed_as_history_or_has_moved_is_named() {
     let mut pair = Pair::with_aof("always");
     pair.ask("MSET a 1 b 1");

@@ -94,19 +94,27 @@ impl Findings {
             }
             states.push(state);
         }
-        let mut directory = Directory::read(&repairing, &folders, &states, to)?;
-        // The logs of a running server are read at different moments, as if a power failure had cut them.
-        directory.boot = if self.is_stopped || lock(dir).is_ok() { directory.boot } else { 0 };
-        // A core that has lost its state gets it back from a sibling.
-        if states.iter().any(|state| state.nodes().count() > 1) {
-            let lost = directory
-                .homes
-                .iter_mut()
-                .zip(&folders)
-                .filter(|(_, it)| beginning(&it.join("nodes.conf")).is_empty());
-            lost.for_each(|(home, _)| home.role = Role::Owner);
-        }
-        let refusal = plan(&directory, &config).err();
+        let read = |config: &Config| -> Result<Directory> {
+            let mut directory = Directory::read(config, &folders, &states, to)?;
+            // The logs of a running server are read at different moments, as if a power failure had cut them.
+            directory.boot = if self.is_stopped || lock(dir).is_ok() { directory.boot } else { 0 };
+            // A core that has lost its state gets it back from a sibling.
+            if states.iter().any(|state| state.nodes().count() > 1) {
+                let lost = directory
+                    .homes
+                    .iter_mut()
+                    .zip(&folders)
+                    .filter(|(_, it)| beginning(&it.join("nodes.conf")).is_empty());
+                lost.for_each(|(home, _)| home.role = Role::Owner);
+            }
+            Ok(directory)
+        };
+        let mut directory = read(&repairing)?;
+        // A start also reads the runs that a repair leaves out.
+        let refusal = match directory.homes.iter().any(|home| home.log.has_later_run) {
+            true => plan(&read(&config)?, &config).err(),
+            false => plan(&directory, &config).err(),
+        };
         config.persistence.appendonly = false;
         let without_aof = plan(&directory, &config).err().filter(|_| repairing.persistence.appendonly);
         if let Some(why) =
