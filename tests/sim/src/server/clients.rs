@@ -126,8 +126,13 @@ impl Client {
     async fn load_script(&mut self, record: usize, micros: usize) -> Operation {
         let (version, kind) = (self.dice.seed(), self.world.books.borrow().records[record].kind);
         let load = Command::from("SCRIPT LOAD").with(building(adding(kind, "").0, version));
-        self.world.ask(self.route(record), load).await;
-        Operation::Script { micros, call: ScriptCall::Building(version), declared: 1 }
+        let node = self.route(record);
+        // The other cores then have to fetch it.
+        let is_on_one_core = node.is_ingress() && version % 4 == 1;
+        let reply =
+            self.world.ask(if is_on_one_core { Node::core(node.machine, 0) } else { node }, load).await;
+        let by_sha = is_on_one_core && reply.is_some_and(|sha| sha.error().is_none());
+        Operation::Script { micros, call: ScriptCall::Building { version, by_sha }, declared: 1 }
     }
 
     /// A replica of the owner of a record.

@@ -85,6 +85,10 @@ impl Judge<'_> {
             require_or(WRITES_STAY, false, exception, || format!("{request}: {error}"));
             return Outcome::Refused;
         }
+        // Scripts are neither saved nor replicated.
+        if error.starts_with("NOSCRIPT") && (self.setup.machines > 1 || !self.history.ends.is_empty()) {
+            return Outcome::Refused;
+        }
         if self.setup.is_standalone() && error.starts_with("CLUSTERDOWN") {
             let is_starting = self.history.ends.iter().any(|end| {
                 end.machine == node.machine

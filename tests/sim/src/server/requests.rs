@@ -57,8 +57,11 @@ pub enum ScriptCall {
     Eval,
     Function,
     InTransaction,
-    /// By EVAL, with this version of the text that builds a key name. Every third runs in a transaction.
-    Building(u64),
+    /// With this version of the text that builds a key name. Every third runs in a transaction.
+    Building {
+        version: u64,
+        by_sha: bool,
+    },
 }
 
 /// An operation on a record.
@@ -244,16 +247,21 @@ impl Operation {
                 let rest = format!("{declared} {keys}{micros} {a} {b} {name} {arguments}");
                 let is_plain = micros.is_multiple_of(2);
                 let text = match call {
-                    ScriptCall::Building(version) => scripts::building(name, version),
+                    ScriptCall::Building { version, .. } => scripts::building(name, version),
                     _ if is_plain => scripts::plain(name, declared, micros > 0),
                     _ => scripts::opaque(declared),
                 };
-                let eval = eval(&text, &rest);
+                let eval = match call {
+                    ScriptCall::Building { by_sha: true, .. } => {
+                        format!("EVALSHA {} {rest}", sha1_smol::Sha1::from(text).digest()).into()
+                    }
+                    _ => eval(&text, &rest),
+                };
                 match call {
-                    ScriptCall::Building(version) if version.is_multiple_of(3) => {
+                    ScriptCall::Building { version, .. } if version.is_multiple_of(3) => {
                         return transaction(vec![eval, reading(record, 0).into()]);
                     }
-                    ScriptCall::Eval | ScriptCall::Building(_) => return vec![eval],
+                    ScriptCall::Eval | ScriptCall::Building { .. } => return vec![eval],
                     ScriptCall::InTransaction => return transaction(vec![eval, reading(record, 0).into()]),
                     ScriptCall::Function if is_plain && declared == 2 => format!("FCALL {name} {rest}"),
                     ScriptCall::Function => format!("FCALL add{declared} {rest}"),
@@ -319,7 +327,7 @@ impl Request {
         let has_all_keys = connection.node.is_ingress() && world.setup.is_standalone();
         let commands = self.operation.commands(&books.records[self.record], &element, sent, has_all_keys);
         if let Some(number) = write {
-            books.writes[number].is_script = matches!(commands[0].name(), "EVAL" | "FCALL");
+            books.writes[number].is_script = matches!(commands[0].name(), "EVAL" | "EVALSHA" | "FCALL");
         }
         Pending { request: self, sent, commands, write }
     }
