@@ -373,6 +373,11 @@ fn a_transaction_that_holds_its_cores_sees_all_keys_of_one_expiry_or_none() {
 
 #[test]
 fn a_client_that_waits_for_the_lock_misses_no_change_of_its_user() {
+    change_user_of_waiter("ACL SETUSER u -incr", "+OK", |waiter| expect(waiter, "INCR a", "-NOPERM"));
+    change_user_of_waiter("ACL DELUSER u", ":1", |waiter| assert_eq!(waiter.read(), None));
+}
+
+fn change_user_of_waiter(change: &str, reply: &str, check: fn(&mut Client)) {
     let server = Server::start(4, &["--busy-reply-threshold", "600000"]);
     let ([mut caller, mut waiter], mut operator) =
         ([0, 1].map(|core| server.client_on(core)), server.core(2));
@@ -382,7 +387,8 @@ fn a_client_that_waits_for_the_lock_misses_no_change_of_its_user() {
     wait_until("the script runs", || server.process.log().contains("step one"));
     send(&mut waiter, "CLIENT PAUSE 0");
     wait_until("it has gone on", || server.process.log().contains("step two"));
-    expect(&mut operator, "ACL SETUSER u -incr", "+OK");
-    assert_eq!(next(&mut waiter), "+OK");
-    expect(&mut waiter, "INCR a", "-NOPERM");
+    expect(&mut operator, change, reply);
+    // A client without a user may be closed before this reply.
+    assert!(waiter.read().is_none_or(|reply| reply == Value::ok()));
+    check(&mut waiter);
 }
