@@ -185,6 +185,15 @@ fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
 }
 
 #[test]
+fn a_key_in_argv_takes_no_lock_if_cores_have_replicas() {
+    let mut pair = Pair::new(|_| ());
+    pair.cores[0].env.process().core_states().set(1, crate::process::CoreState::HasReplicas, true);
+    assert_eq!(pair.send("EVAL redis.call('TIME')return(redis.call('INCR',ARGV[1])) 0 b"), ":1");
+    let operator = pair.cores[0].connect();
+    assert!(pair.cores[0].request(operator, "INFO stats").contains("lock_acquisitions:0"));
+}
+
+#[test]
 fn evalsha_needs_no_answer_from_a_sibling_and_brings_no_flushed_script_back() {
     let mut pair = Pair::new(|_| ());
     let loader = pair.cores[1].connect();

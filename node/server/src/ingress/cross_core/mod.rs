@@ -207,7 +207,7 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     }
     let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
     let names_its_keys = match (script, command.run) {
-        (Some(ScriptKeys::Named | ScriptKeys::Tagged), _) => undeclared::is_possible(core),
+        (Some(keys @ (ScriptKeys::Named | ScriptKeys::Tagged)), _) => undeclared::is_possible(core, keys),
         (Some(keys), _) => keys != ScriptKeys::Unknown,
         (None, Run::Data(_)) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {

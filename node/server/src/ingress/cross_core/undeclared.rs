@@ -17,9 +17,10 @@ use crate::ingress::slot_scripts::may_be_stopped;
 use crate::process::CoreState;
 use crate::scripts::{ScriptKeys, Slots};
 
-/// Whether the process allows that. A core with replicas of its own could be demoted between the two parts of a request.
-pub(super) fn is_possible(core: &Core) -> bool {
-    core.cluster.myself().is_master() && !core.env.process().any_core(CoreState::HasReplicas)
+/// Whether the process allows that. A core with replicas of its own could be demoted between the two parts of a tagged script.
+pub(super) fn is_possible(core: &Core, keys: ScriptKeys) -> bool {
+    core.cluster.myself().is_master()
+        && (keys == ScriptKeys::Named || !core.env.process().any_core(CoreState::HasReplicas))
 }
 
 /// Reserves the slots of a request that holds its cores, if it has such scripts. Returns false if it needs all cores.
