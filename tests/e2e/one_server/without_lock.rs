@@ -140,15 +140,18 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
 
 #[test]
 fn a_script_that_eval_has_brought_to_one_core_takes_no_lock_on_the_others() {
-    let (server, script) = (Server::start(4, &[]), "return redis.call('INCR', ARGV[1])");
-    let mut clients = [0, 1, 2, 3].map(|core| server.client_on(core));
-    let sha = clients[0].call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", script]).text();
-    let before = lock_count(&mut clients[0]);
-    expect(&mut clients[0], &format!("EVAL \"{script}\" 1 b b"), ":1");
-    for (client, key) in clients.iter_mut().zip(KEYS) {
-        expect(client, &format!("EVALSHA {sha} 1 {key} {key}"), ":");
+    for mode in ["no", "yes"] {
+        let (server, script) =
+            (Server::start(4, &["--ingress-parallel-scripts", mode]), "return redis.call('INCR', ARGV[1])");
+        let mut clients = [0, 1, 2, 3].map(|core| server.client_on(core));
+        let sha = clients[0].call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", script]).text();
+        let before = lock_count(&mut clients[0]);
+        expect(&mut clients[0], &format!("EVAL \"{script}\" 1 b b"), ":1");
+        for (client, key) in clients.iter_mut().zip(KEYS) {
+            expect(client, &format!("EVALSHA {sha} 1 {key} {key}"), ":");
+        }
+        assert_eq!(lock_count(&mut clients[0]), before);
     }
-    assert_eq!(lock_count(&mut clients[0]), before);
 }
 
 #[test]

@@ -146,8 +146,8 @@ impl Core {
                 return Ok(());
             }
         }
-        let mut path = if path == Path::AnyCore {
-            ingress::review_path(self, client, command, args, keys)
+        let mut path = if command.is_script() && client.is_ingress() {
+            ingress::review_path(self, client, command, args, keys, path)
         } else {
             path
         };

@@ -101,21 +101,19 @@ pub fn choose_path(
     (is_on_same_way && path != Path::AnyCore && !minds_messages).then_some(Path::Owner)
 }
 
-/// The path of a request for any core, once its client is known to be permitted to have a script compiled.
+/// The path of a script, once its client is known to be permitted to have it compiled.
 pub fn review_path(
     core: &mut Core,
     client: &Client,
     command: CommandRef,
     args: &Args<'_>,
     keys: KeySlots,
+    path: Path,
 ) -> Path {
+    let is_fetched = core.scripting.fetch(command, args);
     let is_new =
-        core.scripting.fetch(command, args) || !client.in_multi() && core.scripting.learn(command, args);
-    if is_new && path_of(core, client, command, args, keys) != Path::AnyCore {
-        Path::Owner
-    } else {
-        Path::AnyCore
-    }
+        path == Path::AnyCore && (is_fetched || !client.in_multi() && core.scripting.learn(command, args));
+    if is_new && path_of(core, client, command, args, keys) != Path::AnyCore { Path::Owner } else { path }
 }
 
 #[inline(always)]
