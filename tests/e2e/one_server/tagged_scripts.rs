@@ -225,6 +225,31 @@ fn a_pause_does_not_begin_between_the_parts_of_a_script() {
 }
 
 #[test]
+fn a_snapshot_does_not_begin_between_the_parts_of_a_script() {
+    for is_ingress in [true, false] {
+        let mut server = Server::start(4, &TAGGED[..2]);
+        let mut operator = if is_ingress { server.client_on(1) } else { server.core(1) };
+        let _caller = begin_straying(&server);
+        expect(&mut operator, "SAVE", "+OK");
+        server.crash_and_restart(&[]);
+        expect(&mut server.client(), "MGET {b}n {a}built", "*[1, 1]");
+    }
+}
+
+#[test]
+fn a_full_synchronization_does_not_begin_between_the_parts_of_a_script() {
+    let server = Server::start(
+        4,
+        &[&TAGGED[..], &["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "3600"]].concat(),
+    );
+    let (mut replica, mut caller) = (server.client_on(1), begin_straying(&server));
+    let snapshot = replica.line("PSYNC ? -1").text();
+    assert_eq!(next(&mut caller), ":1");
+    let offset = caller.info("master_repl_offset");
+    assert!(snapshot.ends_with(&format!(" {offset}")), "{snapshot}, but the script ends at {offset}");
+}
+
+#[test]
 fn the_process_does_not_become_a_replica_between_the_parts_of_a_script() {
     let server = Server::start(4, &TAGGED);
     let (mut operator, mut caller) = (server.client_on(1), begin_straying(&server));

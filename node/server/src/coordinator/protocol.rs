@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use base::probe::{self, Mark};
 use commands::Error;
-use config::AppendFsync;
+use config::{AppendFsync, ParallelScripts};
 use replication::Ticket;
 use resp::Reply;
 use runtime::clock::TscInstant;
@@ -150,6 +150,15 @@ impl Core {
         }
         // Last, because such a script exchanges its reservation for the lock.
         wait_for_lock(self, &CoreSet::ALL, true).map(|_| close(self))
+    }
+
+    /// Must precede the transaction that begins a snapshot, which could otherwise come between the two parts of a tagged script.
+    ///
+    /// # Errors
+    /// As for [`Core::announce_obstacle`].
+    pub fn await_tagged_scripts(&mut self) -> Result<(), Error> {
+        let is_tagged = self.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Tagged;
+        if is_tagged { self.announce_obstacle() } else { Ok(()) }
     }
 
     /// Ends a transaction. If it `serves_blocked`, the clients that wait for keys it wrote come before anything else.

@@ -199,7 +199,7 @@ pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
         return start_transfer(core, group, Producer::Core(snapshot));
     }
     // Otherwise the cron tries again.
-    if core.begin_cross_core().is_ok() {
+    if core.await_tagged_scripts().is_ok() && core.begin_cross_core().is_ok() {
         if core.settle_all_keys() {
             begin_joined_snapshot(core, group);
         }

@@ -26,7 +26,7 @@ use base::probe::{self, Mark};
 pub use blocked::rerun_cross_core_wait;
 pub(super) use blocked::{is_pop, start_pop};
 use commands::Args;
-use commands::table::{ADMIN, CommandRef, CrossCore, Run, WRITE};
+use commands::table::{ADMIN, CommandRef, CrossCore, Run, ServerCommand, WRITE};
 pub use copies::has_copies;
 pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, keys_of, slot_of};
@@ -66,6 +66,11 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
     let writes = may_write(client, command);
     if writes && !follows_earlier(core, client, core.env.index()) {
         return Next::Done(Ok(()));
+    }
+    if let Run::Server(ServerCommand::Save | ServerCommand::Bgsave) = command.run
+        && let Err(error) = core.await_tagged_scripts()
+    {
+        return Next::TurnAway(Obstacle::State(error));
     }
     let own = CoreSet::from_iter([core.env.index()]);
     let mut cores = own;

@@ -137,6 +137,7 @@ fn with_all_cores<T>(core: &mut Core, work: impl FnOnce(&mut Core) -> Result<T, 
     if coordinator.in_transaction() {
         return Err(IN_TRANSACTION);
     }
+    core.await_tagged_scripts()?;
     core.begin_cross_core()?;
     let result = work(core);
     core.end_cross_core(false);
