@@ -152,7 +152,7 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
     let (what, way_out, summary) = match mismatch {
         Mismatch::OtherRun { found: Some(own), witness, run, .. } if !log.is_corrupt() && own.node == *node && own.run < *run => (
             format!("is older than that of core {witness}, or truncated: it ends before the last start"),
-            format!("{rewind}, unless an AOF was rewritten since. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
+            format!("{rewind}, unless a rewrite or a slot migration has finished since. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
             format!("is truncated, or older than that of core {witness}"),
         ),
         // A damaged log lacks the run only if a rewrite keeps the others from going back as far.

@@ -217,16 +217,16 @@ fn an_aof_that_does_not_belong_to_the_others_is_named_and_the_advice_works() {
 fn all_cores_go_back_to_an_aof_that_is_cut_before_the_last_start() {
     for is_repaired in [false, true] {
         let mut pair = Pair::with_aof("everysec");
-        for value in ["first", "second", "third"] {
+        for (value, next_cores) in [("first", "3"), ("second", "2"), ("third", "2")] {
             pair.ask(&format!("MSET a {value} b {value}"));
             assert!(pair.process.end());
-            pair.restart(&[]);
+            pair.restart(&["--cores", next_cores]);
         }
         assert!(pair.process.end());
         pair.cut_at(1, "second");
         assert_names(&pair.refusal(&[]), &["Core 1", "truncated", "rewind"]);
         if is_repaired {
-            pair.ctl(&["repair", "--yes"]).unwrap();
+            pair.ctl(&["repair", "--yes"]).and_then(|_| pair.ctl(&["check"])).unwrap();
         } else {
             pair.restart(&["--load-mismatched-files", "rewind"]);
             pair.process.kill();

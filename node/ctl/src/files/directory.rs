@@ -240,7 +240,9 @@ impl Findings {
         let run = logs.iter().flat_map(|log| &log.anchor).map(|anchor| anchor.run + 1).fold(now, u64::max);
         let shared = logs.iter().filter(|_| logs.len() > 1);
         for (anchor, (path, _)) in shared.filter_map(|log| log.anchor.clone().zip(log.files.last())) {
-            let anchor = Anchor { run, position: 0, transaction: 0, boot: 0, ..anchor };
+            // Cores may have been removed since the run to which the logs go back.
+            let cores = anchor.cores.min(logs.len() as u16);
+            let anchor = Anchor { run, cores, position: 0, transaction: 0, boot: 0, ..anchor };
             self.changes.push(Change::BeginRun { path: path.clone(), anchor });
         }
         Ok(())
