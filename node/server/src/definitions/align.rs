@@ -63,7 +63,7 @@ fn may_adopt(core: &Core, merged: &Libraries) -> bool {
         return false;
     }
     let must_write = is_master && !core.scripting.library_codes().eq(codes());
-    let is_in_script = core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
+    let is_in_script = crate::scripts::is_in_script(core);
     match must_write {
         // A failover counts on the offset.
         true => !is_in_script && !core.pause.holds(WRITE),

@@ -41,6 +41,11 @@ pub fn end_reservation(core: &mut Core) {
     }
 }
 
+/// Whether a script of this core is suspended, or has left its slots and waits for the lock.
+pub fn is_in_script(core: &Core) -> bool {
+    core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index())
+}
+
 /// Fails the rest of a transaction whose script has let go of its cores, and has given up waiting for the lock.
 #[inline]
 pub fn check_lock_is_kept(core: &Core) -> CommandResult {

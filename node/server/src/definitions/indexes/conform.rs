@@ -11,11 +11,10 @@ use crate::core::Core;
 
 /// Whether this core may write now, without a command that was admitted.
 pub(super) fn is_free(core: &Core) -> bool {
-    let is_in_script = core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
     // A failover counts on the offset.
     let is_paused = core.cluster.myself().is_master() && core.pause.holds(WRITE);
     let is_running = core.alignment.has_begun && !core.shared.shutdown.is_requested();
-    is_running && !is_in_script && !is_paused && !core.loading.is_loading()
+    is_running && !crate::scripts::is_in_script(core) && !is_paused && !core.loading.is_loading()
 }
 
 /// A core that is not free is left to its cron.

@@ -74,9 +74,7 @@ fn shared<R>(core: &Core, work: impl FnOnce(&mut Shared) -> R) -> R {
 
 /// Whether a script is suspended, or has left its slot and waits for the lock.
 pub fn is_any_core_busy(core: &mut Core) -> bool {
-    let is_busy =
-        |core: &mut Core| core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index());
-    core.on_cores(&core.all_cores(), is_busy).contains(&true)
+    core.on_cores(&core.all_cores(), |core| crate::scripts::is_in_script(core)).contains(&true)
 }
 
 /// Whether MIGRATE may have left the keys of a slot on two cores.
