@@ -238,6 +238,24 @@ fn all_cores_go_back_to_an_aof_that_is_cut_before_the_last_start() {
 }
 
 #[test]
+fn a_new_dir_is_confirmed_only_when_it_has_the_aofs_of_all_cores() {
+    for core in 0..2 {
+        let mut pair = Pair::start(&["--appendonly", "yes", "--enable-protected-configs", "yes"]);
+        let dir = pair.process.folder.join("new");
+        let (home, request) =
+            (dir.join((pair.process.port + core).to_string()), format!("CONFIG SET dir {}", dir.display()));
+        fs::create_dir_all(&home).and_then(|()| fs::write(home.join("appendonlydir"), "")).unwrap();
+        assert_names(&pair.ask(&request), &["-ERR", "cannot be moved"]);
+        pair.ask("MSET a 1 b 1");
+        fs::remove_file(home.join("appendonlydir")).unwrap();
+        assert_eq!(pair.ask(&request), "+OK");
+        pair.process.kill();
+        pair.restart(&["--dir", dir.to_str().unwrap()]);
+        assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
+    }
+}
+
+#[test]
 fn an_incremental_file_that_is_listed_as_history_or_has_moved_is_named() {
     let mut pair = Pair::with_aof("always");
     pair.ask("MSET a 1 b 1");

@@ -22,6 +22,10 @@ use crate::process::settings::nth_port;
 use crate::storage::folders::new_dir;
 use crate::{process, storage};
 
+const AOF_NOT_MOVED: Error = Error::new(
+    "ERR dir has changed, but the AOF cannot be moved there yet. Check server logs, and repeat the command before you restart in the new directory",
+);
+
 /// CONFIG GET pattern [pattern ...]
 pub fn get(core: &Core, call: &mut Call<'_>) -> CommandResult {
     let mut directives = core.env.config().get(&call.args[2..]);
@@ -70,8 +74,7 @@ fn show_as_standalone(config: &Config, name: &str, value: &mut String) {
 /// only confirm: the new configuration reaches them before the request does.
 pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if call.part.is_some() && call.client.is_internal() {
-        call.client.reply_mut().ok();
-        return Ok(());
+        return confirm(core, call);
     }
     let words = &call.args[2..];
     if !words.len().is_multiple_of(2) {
@@ -115,6 +118,16 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     core.adopt_config(version, config);
     if new_password {
         set_default_password(core, call)?;
+    }
+    confirm(core, call)
+}
+
+/// Replies OK, unless a start in a `dir` that was set would not find the AOF of this core. That change cannot be taken back,
+/// because other cores may have moved theirs.
+fn confirm(core: &Core, call: &mut Call<'_>) -> CommandResult {
+    let sets_dir = (2..call.args.len()).step_by(2).any(|at| call.args.is(at, "dir"));
+    if sets_dir && core.aof.is_missing_in(&core.env.folder()) {
+        return Err(AOF_NOT_MOVED);
     }
     call.client.reply_mut().ok();
     Ok(())

@@ -82,15 +82,20 @@ pub async fn change_dir(world: &'static World, step: Step, dice: &mut Dice) -> O
     if files.aof != Aof::On || files.failing_since.is_some() {
         return None;
     }
-    let mut reply = None;
+    let (mut reply, mut is_intact) = (None, true);
     while reply.is_none() && process.exit().is_none() {
         reply = world.order(Node::ingress(step.machine), format!("CONFIG SET dir {DIR}")).await;
+        if reply.as_ref().and_then(Value::error).is_some_and(|error| error.contains("repeat the command")) {
+            // Both directories are on the disk that has failed meanwhile.
+            (reply, is_intact) = (None, false);
+            kernel::sleep(POLL).await;
+        }
     }
     reply.filter(Value::is_ok)?;
     machine.dir.set(DIR);
     machine.change_files(|files| files.saved_at = Duration::ZERO);
     kernel::sleep(dice.micros(100, 50_000)).await;
-    dice.chance(60).then(|| faults::crash(world, step.machine, Ending::Crash, step.length))?
+    (is_intact && dice.chance(60)).then(|| faults::crash(world, step.machine, Ending::Crash, step.length))?
 }
 
 /// Sets directives for the length of a step. A restart undoes them as well.

@@ -72,6 +72,11 @@ impl Aof {
         });
     }
 
+    /// Whether `home` does not even have links to the files.
+    pub fn is_missing_in(&self, home: &Path) -> bool {
+        self.state == State::On && !self.folder.is_in(home)
+    }
+
     /// Whether the AOF needs a rewrite before all its files are in `home`.
     pub fn is_moving_to(&self, home: &Path) -> bool {
         self.state == State::On && (!self.folder.is_in(home) || self.has_linked_files())
