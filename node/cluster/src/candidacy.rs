@@ -31,8 +31,10 @@ impl Cluster {
         let was_up = std::mem::replace(&mut self.replication, replication).link_up;
         if replication.left_behind {
             self.progress = Progress::default();
-        } else if let Some(master) = self.myself().master.filter(|_| replication.link_up && !was_up) {
-            // The master may be lost before it has answered another ping.
+        } else if let Some(master) = self.myself().master.filter(|_| replication.link_up && !was_up)
+            && !self.nodes[master].is_failed()
+        {
+            // The master may be lost before it has answered another ping. If it has been silent for long, its last offset says nothing.
             self.set_goal(master, replication.master_last_seen);
         }
         self.check_goal();

@@ -18,9 +18,12 @@ impl Cluster {
     }
 
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have
-    /// reconnected to it: their process has ended, or they have been away for too long.
-    pub fn electable_replicas(&self) -> usize {
-        let is_out = |node: &Node| node.is_unreachable() && !self.may_return_to_take_over(node);
+    /// reconnected to it: their process has ended, or they have been away for too long. The bus may not have noticed yet that
+    /// one `is_replicating` again.
+    pub fn electable_replicas(&self, is_replicating: impl Fn(&Node) -> bool) -> usize {
+        let is_back = |node: &Node| is_replicating(node) && !node.flags.has(Flags::NOFAILOVER);
+        let is_out =
+            |node: &Node| node.is_unreachable() && !self.may_return_to_take_over(node) && !is_back(node);
         self.myself().replicas.iter().filter(|replica| !is_out(&self.nodes[**replica])).count()
     }
 

@@ -199,9 +199,10 @@ fn a_move_waits_for_a_silent_replica_but_not_for_a_dead_one() {
     net.silent.insert(SOURCE_REPLICA);
     net.kill(TARGET_REPLICA);
     net.advance(6000);
-    assert_eq!([0, 2].map(|master| net.nodes[master].electable_replicas()), [1, 0]);
+    assert_eq!([0, 2].map(|master| net.nodes[master].electable_replicas(|_| false)), [1, 0]);
+    assert_eq!(net.nodes[2].electable_replicas(|_| true), 1, "its next process has sent PSYNC");
     net.advance(30_000);
-    assert_eq!(net.nodes[0].electable_replicas(), 0, "its data is too old by now");
+    assert_eq!(net.nodes[0].electable_replicas(|_| false), 0, "its data is too old by now");
 }
 
 #[test]
@@ -212,10 +213,10 @@ fn a_move_waits_for_a_restarted_replica_from_its_first_packet_on() {
     net.restart(TARGET_REPLICA);
     // The master has not connected to it yet.
     net.with(TARGET_REPLICA, |node, now| node.tick(now));
-    assert_eq!(net.nodes[2].electable_replicas(), 1);
+    assert_eq!(net.nodes[2].electable_replicas(|_| false), 1);
     net.kill(TARGET_REPLICA);
     net.advance(3000);
-    assert_eq!(net.nodes[2].electable_replicas(), 0);
+    assert_eq!(net.nodes[2].electable_replicas(|_| false), 0);
 }
 
 #[test]

@@ -60,7 +60,7 @@ impl World {
                 node.master.and_then(|master| brain.node(master)).is_some_and(|master| master.is_myself())
             })
         };
-        if attached.iter().filter(|j| is_replica(j)).count() < brain.electable_replicas() {
+        if attached.iter().filter(|j| is_replica(j)).count() < brain.electable_replicas(|_| false) {
             return false;
         }
         for j in (0..self.nodes.len()).filter(|j| *j != i && !attached.contains(j)) {
