@@ -215,7 +215,7 @@ impl Cluster {
         // In a group, only a process without data has the offset 0.
         let is_only_copy =
             self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
-        let has_data = seen != 0 && self.replication.offset > 0 || is_only_copy;
+        let has_data = (seen != 0 || self.has_live_data) && self.replication.offset > 0 || is_only_copy;
         let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
         if is_better && !self.is_excluded(self.me, master) {

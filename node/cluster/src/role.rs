@@ -191,6 +191,11 @@ impl Cluster {
     /// unless it needs a `full_sync`: only a snapshot would tell it of them again.
     pub(crate) fn become_replica_of(&mut self, master: NodeIndex, full_sync: bool) {
         assert!(master != self.me && self.myself().slots.is_empty(), "a replica owns no slots");
+        self.has_live_data = !full_sync
+            && match self.myself().is_master() {
+                true => self.is_ok() && !self.may_be_stale(),
+                false => self.has_live_data || self.replication.master_last_seen != 0,
+            };
         let flags = &mut self.nodes[self.me].flags;
         flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
         flags.set(Flags::REPLICA, true);

@@ -114,6 +114,8 @@ pub struct Cluster {
     pub(crate) was_absent: bool,
     /// When this node last made way with all data, in a manual failover or for its predecessor; 0 if it has not.
     pub(crate) made_way_at: u64,
+    /// It has served or replicated the data of its shard in this run, before it got its present master.
+    pub(crate) has_live_data: bool,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,
     /// Set while the process is ending.
@@ -194,6 +196,7 @@ impl Cluster {
             predecessor: None,
             was_absent: true,
             made_way_at: 0,
+            has_live_data: false,
             promoted_at: 0,
             restart: None,
             formation: Formation::default(),

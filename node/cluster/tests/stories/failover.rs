@@ -153,6 +153,24 @@ fn manual_failover_waits_for_the_last_write() {
 }
 
 #[test]
+fn a_successor_that_restarts_empty_gives_way_to_a_node_that_has_not_connected_yet() {
+    // The former master, or its other replica.
+    for (survivor, lost) in [(0, 6), (6, 0)] {
+        let mut net = Net::cluster(3, 4);
+        net.offsets.extend([(0, 100), (3, 100), (6, 100)]);
+        net.advance(200);
+        net.ok(3, "failover force");
+        until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
+        net.unlinked.insert(survivor);
+        net.kill(lost);
+        net.offsets.insert(3, 0);
+        net.advance(200);
+        net.with(3, |node, now| node.snapshot_loaded(0, now));
+        until(&mut net, "the return of the data", 10_000, |net| net.nodes[survivor].myself().is_master());
+    }
+}
+
+#[test]
 fn manual_failover_gives_up() {
     let mut net = Net::cluster(3, 3);
     net.offsets.insert(0, 100);
