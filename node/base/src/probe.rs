@@ -349,6 +349,10 @@ marks! {
     RestartAwaitsSilentReplica,
     /// It waits for one that is still loading a snapshot from before the restart.
     RestartAwaitsLoadingReplica,
+    /// A node takes over from a restarted master to which it has never been connected.
+    UnlinkedReplicaTakesOver,
+    /// WAIT tells a client that a full synchronization may have replaced its writes.
+    WaitReportsLoss,
     /// The data of a replica still count during a full sync, although its master has a new replication ID.
     ReplicaOutlastsReplicationId,
 

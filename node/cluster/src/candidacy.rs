@@ -29,6 +29,7 @@ impl Cluster {
     /// Stores the reported replication state. Cheap; call it before ticks and packets.
     pub fn set_replication(&mut self, replication: Replication) {
         let was_up = std::mem::replace(&mut self.replication, replication).link_up;
+        self.has_live_data |= self.myself().is_replica() && replication.master_last_seen != 0;
         if replication.left_behind {
             self.progress = Progress::default();
         } else if let Some(master) = self.myself().master.filter(|_| replication.link_up && !was_up)

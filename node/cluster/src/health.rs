@@ -137,6 +137,7 @@ impl Cluster {
         }
         let was_ok = self.is_ok();
         self.health.state = state;
+        self.has_live_data |= master && self.is_ok();
         match (was_ok, state) {
             (false, State::Ok) => self.log_notice("Cluster state changed: ok".into()),
             (true, State::Fail(_)) => self.log_warning("Cluster state changed: fail".into()),

@@ -38,7 +38,7 @@ pub(crate) struct Restart {
 impl Cluster {
     /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
-        self.in_sync.is_whole = Some(false);
+        (self.in_sync.is_whole, self.has_live_data) = (Some(false), false);
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
@@ -210,12 +210,11 @@ impl Cluster {
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
         }
-        // The offset of a replica that has restarted too may belong to another history.
-        let seen = self.replication.master_last_seen.max(self.made_way_at);
         // In a group, only a process without data has the offset 0.
         let is_only_copy =
             self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
-        let has_data = (seen != 0 || self.has_live_data) && self.replication.offset > 0 || is_only_copy;
+        // The offset of a replica that has restarted too may belong to another history.
+        let has_data = self.has_live_data && self.replication.offset > 0 || is_only_copy;
         let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
         if is_better && !self.is_excluded(self.me, master) {
@@ -230,6 +229,9 @@ impl Cluster {
             Some(true) | None => return,
         };
         if has_data && self.is_willing() {
+            if self.replication.master_last_seen == 0 {
+                probe::mark(Mark::UnlinkedReplicaTakesOver);
+            }
             self.log_notice("Starting a failover because my primary has restarted with older data.".into());
             self.start_forced_failover(now);
         } else {

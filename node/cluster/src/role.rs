@@ -191,11 +191,6 @@ impl Cluster {
     /// unless it needs a `full_sync`: only a snapshot would tell it of them again.
     pub(crate) fn become_replica_of(&mut self, master: NodeIndex, full_sync: bool) {
         assert!(master != self.me && self.myself().slots.is_empty(), "a replica owns no slots");
-        self.has_live_data = !full_sync
-            && match self.myself().is_master() {
-                true => self.is_ok() && !self.may_be_stale(),
-                false => self.has_live_data || self.replication.master_last_seen != 0,
-            };
         let flags = &mut self.nodes[self.me].flags;
         flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
         flags.set(Flags::REPLICA, true);
@@ -223,6 +218,7 @@ impl Cluster {
         let is_predecessor = predecessor.is_some_and(|(id, _)| id == self.nodes[master].id);
         let has_made_way = (self.manual.replica == Some(master) || is_predecessor) && !full_sync;
         self.made_way_at = if has_made_way { self.clock } else { 0 };
+        self.has_live_data = has_made_way || self.has_live_data && !full_sync;
         self.follow_master();
         self.reset_manual_failover();
         self.election.forget();

@@ -114,7 +114,7 @@ pub struct Cluster {
     pub(crate) was_absent: bool,
     /// When this node last made way with all data, in a manual failover or for its predecessor; 0 if it has not.
     pub(crate) made_way_at: u64,
-    /// It has served or replicated the data of its shard in this run, before it got its present master.
+    /// It has served or replicated the data of its shard in this run.
     pub(crate) has_live_data: bool,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,

@@ -171,6 +171,21 @@ fn a_successor_that_restarts_empty_gives_way_to_a_node_that_has_not_connected_ye
 }
 
 #[test]
+fn a_successor_that_restarts_empty_gives_way_to_a_master_that_saw_the_cluster_down() {
+    let mut net = Net::cluster(3, 3);
+    net.offsets.extend([(0, 100), (3, 100)]);
+    [2, 5].into_iter().for_each(|node| net.kill(node));
+    until(&mut net, "the loss of a shard", 60_000, |net| !net.nodes[0].is_ok());
+    net.unlinked.insert(0);
+    net.ok(3, "failover force");
+    until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
+    net.offsets.insert(3, 0);
+    net.advance(200);
+    net.with(3, |node, now| node.snapshot_loaded(0, now));
+    until(&mut net, "the return of the data", 10_000, |net| net.nodes[0].myself().is_master());
+}
+
+#[test]
 fn manual_failover_gives_up() {
     let mut net = Net::cluster(3, 3);
     net.offsets.insert(0, 100);
