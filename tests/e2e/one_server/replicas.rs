@@ -511,3 +511,34 @@ fn wait_confirms_nothing_for_a_client_that_may_have_written_to_a_replaced_master
     wait_until("a new client can wait", || master.client().line("WAIT 1 0") == Value::Integer(1));
     expect(&mut client, "WAIT 1 0", "-ERR WAIT cannot be used with replica");
 }
+
+#[test]
+fn wait_tells_a_client_once_that_a_full_sync_has_replaced_its_writes() {
+    const CHANGED: &str = "-ERR The master has changed";
+    let (first, second) = (Server::start(2, &NO_DELAY), Server::start(1, &NO_DELAY));
+    let switch_roles = |master: &Server, replica: &Server| {
+        expect(&mut master.client(), "REPLICAOF NO ONE", "+OK");
+        follow(replica.ingress, master.ingress);
+    };
+    switch_roles(&first, &second);
+    let (mut kept, mut reader) = (first.client(), first.client());
+    expect(&mut kept, "SET a 1;WAIT 1 0", ":1");
+    expect(&mut first.client(), "FAILOVER", "+OK");
+    wait_until("the roles have changed", || second.client().info("connected_slaves") == "1");
+    wait_for_link(&mut first.client());
+    switch_roles(&first, &second);
+    expect(&mut kept, "WAIT 1 0", ":1");
+
+    expect(&mut second.client(), "REPLICAOF NO ONE", "+OK");
+    let mut writers = [first.client_on(0), first.client_on(1), first.core(0)];
+    writers.iter_mut().for_each(|writer| expect(writer, "SET b 1", "+OK"));
+    switch_roles(&second, &first);
+    switch_roles(&first, &second);
+    for (writer, wait) in writers.iter_mut().zip(["WAIT 1 0", "WAITAOF 0 0 0", "WAIT 1 0"]) {
+        expect(writer, "EXISTS b", ":0");
+        expect(writer, wait, CHANGED);
+        expect(writer, "WAIT 1 0", ":1");
+    }
+    expect(&mut reader, "WAIT 1 0", ":1");
+    expect(&mut first.client(), "SET b 2;WAIT 1 0", ":1");
+}

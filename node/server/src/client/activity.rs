@@ -3,6 +3,7 @@
 use commands::table::{self, CommandRef, Flags};
 
 use crate::client::connection::Client;
+use crate::client::pause::MAY_WRITE;
 
 /// The times and counters of a connection.
 #[derive(Default)]
@@ -25,6 +26,8 @@ pub(super) struct Activity {
     pub(super) commands: u64,
     /// The replication offset after its last command.
     write_offset: u64,
+    /// WAIT has told it that its writes up to this time may be lost, unix ms.
+    told_ms: u64,
 }
 
 impl Activity {
@@ -98,6 +101,12 @@ impl Client {
     #[inline]
     pub fn set_write_offset(&mut self, offset: u64) {
         self.activity.write_offset = offset;
+    }
+
+    /// Whether it may have written at or before `time_ms`. It is told only once.
+    pub fn take_writes_until(&mut self, time_ms: u64) -> bool {
+        let is_news = std::mem::replace(&mut self.activity.told_ms, time_ms) < time_ms;
+        is_news && self.created_ms() <= time_ms && self.has_used(MAY_WRITE)
     }
 
     /// Bytes received, bytes sent and commands run.

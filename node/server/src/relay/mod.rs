@@ -23,6 +23,7 @@ use crate::client::pause::MAY_WRITE;
 use crate::core::Core;
 use crate::group::Role;
 use crate::process::env::Env;
+use crate::replication::OTHER_MASTER;
 
 /// How much longer than the node timeout a request waits for a master.
 const ELECTION: Duration = Duration::from_secs(2);
@@ -35,9 +36,6 @@ const NO_MASTER: Error = Error::new("CLUSTERDOWN The group has no reachable mast
 const NOT_PORTABLE: Error = Error::new(
     "ERR This command is for another member of the group, but the connection has a transaction, a subscription or tracking",
 );
-
-const OTHER_MASTER: Error =
-    Error::new("ERR The master has changed, so earlier writes of this connection may be lost");
 
 /// What a core knows about the way to the master.
 #[derive(Default)]

@@ -83,6 +83,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
     match connection.shake_hands(greeting).await? {
         SyncReply::Continue(id) => {
             let core = &mut *core.borrow_mut();
+            core.replication.process.demotions().note_sync(Some(core.env.index()), false);
             if core.replication.stream.resume(id) {
                 core.replication.drop_replicas(&mut core.clients);
             }
@@ -121,6 +122,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
     core.replication.drop_replicas(&mut core.clients);
     routine!("PRIMARY <-> REPLICA sync: Flushing old data");
+    core.replication.process.demotions().note_sync(Some(core.env.index()), true);
     let stream_db = staged.stream_db();
     let counts = staged.install(core, ExistingKeys::Replaced).map_err(load_failed)?;
     // No file has these keys yet. That there are none must be saved too.

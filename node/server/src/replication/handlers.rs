@@ -1,5 +1,6 @@
 //! SYNC, PSYNC, REPLCONF, ROLE, WAIT and WAITAOF; also REPLICAOF and FAILOVER, which only the ingress takes.
 
+use base::probe::{self, Mark};
 use commands::{CommandResult, Error, Origin, error};
 use resp::parse_integer;
 
@@ -7,6 +8,7 @@ use crate::client::call::Call;
 use crate::core::Core;
 use crate::group::{self, handlers::IN_GROUP};
 use crate::ingress::follow;
+use crate::replication::OTHER_MASTER;
 use crate::replication::accept::{accept_replica, take_acknowledgement};
 use crate::replication::info::role_report;
 use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
@@ -161,8 +163,7 @@ pub fn wait(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     let replicas = call.args.integer(1)?;
     let timeout_ms = timeout_ms(core, call, 2)?;
-    wait_for(core, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms);
-    Ok(())
+    wait_for(core, call, usize::try_from(replicas).unwrap_or(0), WaitKind::Acked, timeout_ms)
 }
 
 /// WAITAOF local replicas timeout: replies whether the writes of this client are synced to the local append-only file,
@@ -181,8 +182,7 @@ pub fn waitaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if local > 0 && !core.env.config().persistence.appendonly {
         return Err(WAITAOF_WITHOUT_LOG);
     }
-    wait_for(core, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms);
-    Ok(())
+    wait_for(core, call, replicas, WaitKind::Synced { local: local == 1 }, timeout_ms)
 }
 
 /// Whether this core runs a part of the command for the ingress, and has no writes to wait for because only its siblings
@@ -203,19 +203,35 @@ fn is_replica(core: &Core, call: &Call<'_>) -> bool {
         call.client.created_ms()
     };
     let has_lost_writes = call.part.is_some()
-        && core.replication.process.has_demotion_since(since_ms)
+        && core.replication.process.demotions().has_any_since(since_ms)
         && has_replica_core(&core.cluster);
     follows || has_lost_writes || core.replication.is_replica() && !is_bystander(core, call)
 }
 
 /// Waits for replicas, except inside a transaction or a script, where nothing may block.
-fn wait_for(core: &mut Core, call: &mut Call<'_>, replicas: usize, kind: WaitKind, timeout_ms: u64) {
+fn wait_for(
+    core: &mut Core,
+    call: &mut Call<'_>,
+    replicas: usize,
+    kind: WaitKind,
+    timeout_ms: u64,
+) -> CommandResult {
+    let only_core = (!call.client.is_ingress()).then(|| core.env.index());
+    let may_lose = !call.client.is_internal() && !core.env.config().ringmaster.synchronous_replication;
+    if may_lose
+        && call.client.take_writes_until(core.replication.process.demotions().lost_until_ms(only_core))
+    {
+        probe::mark(Mark::WaitReportsLoss);
+        return Err(OTHER_MASTER);
+    }
     if is_bystander(core, call) {
-        return call.client.reply_mut().null();
+        call.client.reply_mut().null();
+        return Ok(());
     }
     let may_block = !core.propagation.in_batch();
     core.publish_journal();
     wait_for_replicas(core, call, replicas, kind, timeout_ms, may_block);
+    Ok(())
 }
 
 /// Parses argument `index` as a timeout in milliseconds; 0 means no limit.

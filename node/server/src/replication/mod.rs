@@ -11,6 +11,7 @@
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
 //! - `synchronous`: makes every reply wait for the in-sync replicas.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
+//! - `demotions`: which connections may have lost writes, so that WAIT confirms nothing.
 //!
 //! On a replica, a task connects to the master. The connection then becomes a client too, whose requests are the
 //! master's commands. The replica forwards the same bytes to its own replicas.
@@ -27,6 +28,7 @@ mod apply;
 mod connect;
 mod core_link;
 mod cron;
+mod demotions;
 mod feed;
 mod full_sync;
 pub mod handlers;
@@ -52,6 +54,7 @@ use cluster::SlotSet;
 pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
+pub use demotions::OTHER_MASTER;
 pub use feed::{fill_replica, push_stream, replica_output_limit};
 pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;

@@ -37,7 +37,7 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
         answer_all_waits(core);
         core.replication.break_process_history();
         if core.replication.offset() > 0 && !core.loading.is_loading() {
-            core.replication.process.note_demotion(core.env.now_ms());
+            core.replication.process.demotions().note(Some(core.env.index()), core.env.now_ms());
         }
         if !foreign {
             notice!(

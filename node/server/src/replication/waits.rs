@@ -226,7 +226,7 @@ pub fn can_wait_alone(core: &mut Core, client: &Client, args: &Args<'_>) -> bool
         && !core.env.process().any_core(CoreState::HasReplicas)
         && core.replication.replicas().len() == 0
         && args.integer(1).is_ok_and(has_enough)
-        && !process.has_demotion_since(client.created_ms())
+        && !process.demotions().has_any_since(client.created_ms())
         && !has_replica_core(&core.cluster)
         && !core.journal_lags()
 }

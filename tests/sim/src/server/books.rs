@@ -127,6 +127,8 @@ pub struct Write {
     pub confirmed: Duration,
     /// WAITAOF has counted it as synced.
     pub is_synced: bool,
+    /// WAIT or WAITAOF has said that it may be lost, so later ones are not about it.
+    pub is_doubted: bool,
     /// When WAIT counted a replica that has it.
     pub replicated: Option<Stamp>,
     /// How many replicas that WAIT has counted.
@@ -337,6 +339,7 @@ impl Books {
             over: None,
             confirmed: sent.at.time,
             is_synced: false,
+            is_doubted: false,
             replicated: None,
             replicas: 0,
             reached: [None; MOST_MACHINES],

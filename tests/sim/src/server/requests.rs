@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp};
+use super::books::{Books, Effect, Kind, Outcome, Reading, Record, Sent, Source, Stamp, Write};
 use super::checks::{self, Judge};
 use super::connection::{Command, Connection, Node, Value};
 use super::scripts::{self, SLOW_PUSH};
@@ -407,6 +407,11 @@ impl Pending {
             reply.items().first().filter(|first| is_script && first.error().is_some()).unwrap_or(reply);
         let error = earlier.iter().chain([reply]).find_map(Value::error);
         let outcome = match error {
+            Some(error) if is_wait && error.starts_with("ERR The master has changed") => {
+                self.earlier_writes(&mut world.books.borrow_mut().writes)
+                    .for_each(|write| write.is_doubted = true);
+                return Answer::Refused;
+            }
             // These are errors on a replica, and without an AOF.
             Some(_) if is_wait => return Answer::Refused,
             // A former master may have started again without its files.
@@ -535,15 +540,21 @@ impl Pending {
         Some(())
     }
 
+    /// Those of the `writes` that its connection has sent before it.
+    fn earlier_writes<'a>(&self, writes: &'a mut [Write]) -> impl Iterator<Item = &'a mut Write> {
+        let Sent { connection, at } = self.sent;
+        writes
+            .iter_mut()
+            .filter(move |write| write.sent.connection == connection && write.sent.at.tick < at.tick)
+    }
+
     /// Notes that WAIT or WAITAOF has counted the earlier writes of its connection.
     fn enter_wait(&self, world: &World, count: usize) {
         let (followers, history) = (world.followers(), world.history.borrow());
         let books = &mut *world.books.borrow_mut();
-        for write in &mut books.writes {
-            let is_earlier =
-                write.sent.connection == self.sent.connection && write.sent.at.tick < self.sent.at.tick;
+        for write in self.earlier_writes(&mut books.writes) {
             match self.request.operation {
-                _ if !is_earlier || write.outcome != Outcome::Applied => {}
+                _ if write.is_doubted || write.outcome != Outcome::Applied => {}
                 Operation::Wait { .. } => {
                     let now = world.stamp();
                     // If a replica has joined the shard, one that WAIT has not counted can be promoted.

@@ -69,6 +69,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     let greeting = greeting(&core.borrow());
     let (position, answer) = (greeting.resume, connection.shake_hands(greeting).await?);
     end_failover(core, true).await;
+    core.borrow().shared.replication.demotions().note_sync(None, matches!(answer, SyncReply::Full { .. }));
     match answer {
         SyncReply::Continue(id) => core.borrow_mut().replication.change_process(|shared| {
             let is_unchanged = shared.position() == position && shared.source(task.id()).is_some();

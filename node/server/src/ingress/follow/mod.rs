@@ -90,6 +90,9 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
         config.replication.replicaof = words.collect();
         Ok::<_, Infallible>(config)
     });
+    if !core.data.is_imported() {
+        core.shared.replication.demotions().note(None, core.env.now_ms());
+    }
     change_source(core, address.is_some(), address);
     core.on_cores(&core.all_cores(), |core| core.adopt_config(version, config.clone()));
 }

@@ -26,6 +26,7 @@ use store::DbIndex;
 
 use crate::propagation::batch::DatabaseSpan;
 use crate::propagation::journal::{Journal, Journals};
+use crate::replication::demotions::Demotions;
 use crate::replication::replicas::Replica;
 use crate::replication::stream::GET_ACK;
 use crate::replication::synchronous::process::Confirmation;
@@ -146,8 +147,7 @@ pub struct ProcessReplication {
     /// `u64::MAX` for none.
     clear_until: AtomicU64,
     too_few_since: AtomicU64,
-    /// When a core that had taken writes last became a replica in the cluster; Unix time in ms.
-    demotion_ms: AtomicU64,
+    demotions: Demotions,
 }
 
 impl ProcessReplication {
@@ -169,7 +169,7 @@ impl ProcessReplication {
             series: AtomicU64::new(0),
             clear_until: AtomicU64::new(u64::MAX),
             too_few_since: AtomicU64::new(0),
-            demotion_ms: AtomicU64::new(0),
+            demotions: Demotions::new(cores),
             shared: Mutex::new(Shared {
                 stream,
                 points: points::Points::new(cores),
@@ -246,14 +246,8 @@ impl ProcessReplication {
         self.backlog_memory.load(Relaxed).saturating_sub(size) / self.cores
     }
 
-    /// Notes that a core has become a replica, and may have lost writes.
-    pub(super) fn note_demotion(&self, now_ms: u64) {
-        self.demotion_ms.store(now_ms, Relaxed);
-    }
-
-    /// Whether that has happened at or after `since_ms`.
-    pub(super) fn has_demotion_since(&self, since_ms: u64) -> bool {
-        self.demotion_ms.load(Relaxed) >= since_ms
+    pub fn demotions(&self) -> &Demotions {
+        &self.demotions
     }
 
     /// The offset that a replica needs to have all writes that were published.
