@@ -353,6 +353,10 @@ marks! {
     UnlinkedReplicaTakesOver,
     /// WAIT tells a client that a full synchronization may have replaced its writes.
     WaitReportsLoss,
+    /// A full synchronization begins on a replica that may have writes which its master lacks.
+    ReplicaHasDiverged,
+    /// A script that has written is refused by a core that has restarted with older data.
+    ScriptMeetsStaleCore,
     /// The data of a replica still count during a full sync, although its master has a new replication ID.
     ReplicaOutlastsReplicationId,
 

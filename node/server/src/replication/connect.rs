@@ -23,6 +23,7 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::process::settings;
 use crate::replication::process::Source;
+use crate::replication::upstream::Lineage;
 use crate::replication::{Link, MasterReport, Replication, Scope};
 use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 
@@ -66,7 +67,7 @@ impl Replication {
     /// What this node tells a master about itself.
     pub fn replica_info(&self, env: &Env) -> ReplicaInfo {
         let config = &env.config().replication;
-        let resume = self.upstream.as_ref().is_some_and(|upstream| upstream.can_resume);
+        let resume = self.upstream.as_ref().is_some_and(|upstream| upstream.lineage == Lineage::Prefix);
         let announced = config.replica_announce_port.of_core(usize::from(env.index()));
         let (plain, tls) = (env.port(), env.tls_port());
         let own = if env.config().tls.replication && tls != 0 { tls } else { plain };

@@ -18,6 +18,7 @@ use crate::replication::apply::{Inbound, receive_stream};
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
 use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::role_changed;
+use crate::replication::upstream::Lineage;
 use crate::replication::{Link, Scope, random_id};
 use crate::scheduler::INTERVAL;
 use crate::storage::{ExistingKeys, StagedLoad, restart_aof};
@@ -143,7 +144,7 @@ fn attach_master(core: &mut Core, id: u64, connection: Connection<'_>) -> Result
     let Core { env, clients, access, aof, replication, .. } = core;
     let upstream = replication.upstream_of(id).ok_or(Ended::Replaced)?;
     let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
-    (upstream.can_resume, upstream.left_behind, upstream.source.socket) = (true, false, None);
+    (upstream.lineage, upstream.left_behind, upstream.source.socket) = (Lineage::Prefix, false, None);
     let master = &mut upstream.source.master;
     (master.link, master.heard_ms, master.down_since_ms) = (Link::Streaming(session), env.bus_now(), 0);
     replication.inbound = Inbound::default();

@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::core_link::reconnect;
 use crate::replication::process::Source;
-use crate::replication::upstream::Upstream;
+use crate::replication::upstream::{Lineage, Upstream};
 use crate::replication::waits::answer_all_waits;
 use crate::replication::{Replication, random_id};
 use crate::route::READ_ONLY;
@@ -52,8 +52,9 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
         // The old ID would outlive the link in a snapshot, or as the second ID after a promotion.
         replication.change_id();
     }
-    let can_resume = !foreign && replication.upstream.as_ref().is_none_or(|old| old.can_resume);
-    replication.upstream = Some(Upstream { source: Source::new((ip, port)), can_resume, left_behind: false });
+    let known = replication.upstream.as_ref().map_or(Lineage::Prefix, |old| old.lineage);
+    let lineage = if foreign { Lineage::Foreign } else { known };
+    replication.upstream = Some(Upstream { source: Source::new((ip, port)), lineage, left_behind: false });
     role_changed(core);
     reconnect(core);
 }
@@ -117,8 +118,7 @@ impl Replication {
     /// What the cluster state machine must know about this node's data.
     pub fn facts(&self) -> cluster::Replication {
         let upstream = self.upstream.as_ref();
-        // Data of another history count as offset 0.
-        let offset = if upstream.is_none_or(Upstream::has_master_data) { self.offset() } else { 0 };
+        let offset = upstream.map_or(self.offset(), |upstream| upstream.announced_offset(self.offset()));
         cluster::Replication {
             offset: offset as i64,
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),

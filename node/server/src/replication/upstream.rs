@@ -122,12 +122,20 @@ impl Source {
     }
 }
 
+/// How the data of a replica relate to those of its master, as far as it knows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Lineage {
+    /// They are a prefix of the master's history, so it may ask for a partial resynchronization.
+    Prefix,
+    /// They are of the same shard, but the offsets cannot be compared.
+    Diverged,
+    Foreign,
+}
+
 /// The master that this core follows.
 pub struct Upstream {
     pub(super) source: Source,
-    /// This node's data are a prefix of the master's history as far as it knows, so it may ask for a partial
-    /// resynchronization.
-    pub(super) can_resume: bool,
+    pub(super) lineage: Lineage,
     /// The master is known to have outlived the stream: it has answered on a later connection, or the stream was stopped.
     pub(super) left_behind: bool,
 }
@@ -150,7 +158,17 @@ impl Upstream {
     /// Whether this node's data count as the master's. They do not while a snapshot is about to replace them: then
     /// CLUSTER SLOTS does not send clients here.
     pub fn has_master_data(&self) -> bool {
-        self.can_resume && !matches!(self.link(), Link::ReceivingSnapshot(..))
+        self.lineage == Lineage::Prefix && !matches!(self.link(), Link::ReceivingSnapshot(..))
+    }
+
+    /// What the cluster is told of the data at `offset`. Diverged data rank behind those of any other replica, but before a
+    /// master that has lost its own.
+    pub(super) fn announced_offset(&self, offset: u64) -> u64 {
+        match (self.lineage, self.link()) {
+            (Lineage::Foreign, _) | (_, Link::ReceivingSnapshot(..)) => 0,
+            (Lineage::Diverged, _) => offset.min(1),
+            (Lineage::Prefix, _) => offset,
+        }
     }
 
     /// When the master was last heard, to judge the age of this node's data.
@@ -202,8 +220,8 @@ impl Replication {
         let command = command[..command.len().min(64)].escape_ascii();
         let why = format!("the primary sent '{command}', which cannot be applied here");
         warning!("Replication is stopped: {why}. CLUSTER REPLICATE starts a full synchronization.");
-        (upstream.source.master.stopped, upstream.can_resume, upstream.left_behind) =
-            (Some(why), false, true);
+        (upstream.source.master.stopped, upstream.lineage, upstream.left_behind) =
+            (Some(why), Lineage::Foreign, true);
         // The master goes on taking writes. Like a replica that never had a link, this one stands for no election.
         upstream.source.master.down_since_ms = 0;
     }
@@ -219,7 +237,7 @@ impl Replication {
     }
 
     /// Handles the start of a full synchronization from this `place` in a stream. If this node's data belong to another
-    /// history, they no longer count, even if the snapshot never arrives completely.
+    /// history, their offset no longer counts, even if the snapshot never arrives completely.
     ///
     /// A new ID alone does not show that: a master also takes one when it frees its backlog. If this node has followed it and
     /// is not ahead, it may have the only copy of the writes since the master's last save.
@@ -227,11 +245,15 @@ impl Replication {
         let (own_id, own_offset) = (self.stream.history.id, self.offset());
         let Some(upstream) = &mut self.upstream else { return };
         match place {
+            _ if upstream.lineage != Lineage::Prefix => {}
             Some((id, _)) if id == own_id => {}
             Some((_, offset)) if offset >= own_offset && upstream.source.master.has_been_up() => {
                 probe::mark(Mark::ReplicaOutlastsReplicationId)
             }
-            _ => upstream.can_resume = false,
+            _ => {
+                probe::mark(Mark::ReplicaHasDiverged);
+                upstream.lineage = Lineage::Diverged;
+            }
         }
     }
 }
