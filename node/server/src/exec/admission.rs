@@ -18,6 +18,7 @@ use crate::connections::permissions;
 use crate::core::Core;
 use crate::process::CoreState;
 use crate::route::{DOWN, INTERRUPTED, READ_ONLY};
+use crate::scripts::NOT_LOCAL;
 
 const SAVING_FAILS: Error = Error::new(
     "MISCONF Redis is configured to save RDB snapshots, but it's currently unable to persist to disk. Commands that \
@@ -64,6 +65,11 @@ pub fn check_owner(core: &Core, demand: Demand, is_migrating: bool) -> Result<()
     }
     let error = match may_refuse {
         true => state_forbids(core, flags, flags & table::WRITE != 0 || is_ping),
+        // The current keys may be those of a replica, which would overwrite these. Only a script can come to them unasked.
+        false if core.cluster.may_be_stale() && is_doubtful(core, flags) => {
+            probe::mark(Mark::ScriptMeetsStaleCore);
+            Some(NOT_LOCAL)
+        }
         // Even this one stays away from keys that are not loaded, or that another script is changing.
         false => state_forbids(core, table::STALE, false),
     };
@@ -102,14 +108,10 @@ fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
             return Some(error);
         }
     }
-    // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
-    let is_doubtful = match core.cluster.config().synchronous {
-        true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
-        false => core.cluster.may_be_stale() && flags & table::WRITE != 0,
-    };
     let is_shut =
         core.group.still_refuses_keys(&core.shared.group) && flags & (table::WRITE | table::READONLY) != 0;
-    if is_doubtful || is_shut && !core.data.is_replaying() {
+    // Routing does not stop commands without keys, such as FLUSHALL and SCAN.
+    if is_doubtful(core, flags) || is_shut && !core.data.is_replaying() {
         probe::mark(Mark::DoubtfulMasterRefusesCommand);
         return Some(DOWN);
     }
@@ -117,6 +119,15 @@ fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
     core.replication
         .role_forbids(&core.env, flags, follows_source)
         .or_else(|| core.scripting.busy_forbids(flags, core.coordinator.is_held()))
+}
+
+/// Whether a command with these `flags` needs this master to be surer of its role than it is.
+#[inline(always)]
+fn is_doubtful(core: &Core, flags: Flags) -> bool {
+    match core.cluster.config().synchronous {
+        true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
+        false => core.cluster.may_be_stale() && flags & table::WRITE != 0,
+    }
 }
 
 /// Whether there is any command that the state of this core forbids.

@@ -64,6 +64,7 @@ use crate::process::{REDIS_VERSION, random_u64};
 pub use crate::scripts::confined::{ScriptKeys, needed_libraries};
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
 pub use crate::scripts::leave::{Slots, check_lock_is_kept, end_reservation, is_in_script};
+pub use crate::scripts::nested::NOT_LOCAL;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};

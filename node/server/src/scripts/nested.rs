@@ -31,7 +31,7 @@ const WRONG_ARITY: Error = Error::new("ERR Wrong number of args calling command 
 
 const READ_ONLY: Error = Error::new("ERR Write commands are not allowed from read-only scripts.");
 
-const NOT_LOCAL: Error = Error::new("ERR Script attempted to access a non local key in a cluster node");
+pub const NOT_LOCAL: Error = Error::new("ERR Script attempted to access a non local key in a cluster node");
 
 const OTHER_SLOT: Error = Error::new("ERR Script attempted to access keys that do not hash to the same slot");
 
