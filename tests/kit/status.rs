@@ -5,10 +5,11 @@ use std::str::FromStr;
 use crate::{Client, Process, Value, wait_until};
 
 impl Client {
-    /// Connects to a local port, and waits until the cluster state is ok there.
+    /// Connects to a local port, and waits until the cluster state is ok there and the data is loaded.
     pub fn connect_when_ok(port: u16) -> Client {
         let mut client = Client::connect(port);
         wait_until("the cluster serves", || client.line("CLUSTER INFO").text().contains("cluster_state:ok"));
+        wait_until("it has loaded", || !client.line("INFO persistence").text().contains("\nloading:1"));
         client
     }
 

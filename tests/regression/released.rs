@@ -318,7 +318,6 @@ fn snapshots_with_a_config_epoch() {
     let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/epochs", &[]);
     for (core, line) in [(0, "GET b"), (1, "GET a")] {
         let mut client = Client::connect_when_ok(server.port + core);
-        wait_until("it has loaded", || !client.line(line).text().starts_with("LOADING"));
         assert_eq!(client.line(line).text(), "saved");
     }
 }
