@@ -49,11 +49,20 @@ impl<'a> Reader<'_, 'a> {
             (Value::RedisCall, _) => return self.note_call(values).map(|()| UNKNOWN),
             (Value::Pairs, [Value::Table(table, _)]) => return Some(Value::Loop(*table)),
             (Value::Getn, [Value::Table(Table::Keys | Table::Argv, _)]) => return Some(Value::Length),
-            (Value::Getn, [Value::Table(..)]) | (Value::Unpack, [Value::Table(Table::Argv, _), ..]) => {}
+            (Value::Unpack, [Value::Table(Table::List(list), _)]) => return Some(Value::Several(*list)),
+            (Value::Getn, [Value::Table(..)])
+            | (Value::Unpack, [Value::Table(Table::Argv | Table::List(_), _), ..]) => {}
             (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
-            (Value::Inspect, [Value::Table(..), others @ ..]) => _ = self.escape_all(others)?,
-            (Value::Insert, [table, value]) => self.insert(*table, *value)?,
-            (Value::Remove, [Value::Table(table, site), ..]) if *table != Table::Argv => {
+            (Value::Tostring, [Value::Plain(Argument::Key(Some(number)))]) => {
+                return Some(Value::Plain(Argument::KeyOrUnknown(*number)));
+            }
+            (Value::Inspect | Value::Tostring, [Value::Table(..), others @ ..] | others) => {
+                return self.escape_all(others);
+            }
+            (Value::Insert, [table, value]) => self.append(*table, *value)?,
+            (Value::Remove, [Value::Table(table, site), ..])
+                if !matches!(table, Table::Argv | Table::List(_)) =>
+            {
                 return self.remove(*table, *site);
             }
             (Value::Closure(closure), _) => self.enter(closure, values)?,
@@ -68,12 +77,12 @@ impl<'a> Reader<'_, 'a> {
 
     fn note_call(&mut self, values: &[Value<'a>]) -> Option<()> {
         let mut call = Vec::new();
-        for (place, value) in values.iter().enumerate() {
-            // Only the last expression of a list can have several values.
-            let value = if place + 1 < values.len() { value.first()? } else { *value };
+        for value in self.flatten(values)? {
             call.push(match (self.role, self.escape(value)?) {
                 // They may be those of an earlier call.
-                (Role::Stored, Argument::Key(_) | Argument::Element(_)) => Argument::Unknown,
+                (Role::Stored, Argument::Key(_) | Argument::KeyOrUnknown(_) | Argument::Element(_)) => {
+                    Argument::Unknown
+                }
                 (Role::Stored, Argument::Keys) => Argument::Unknowns,
                 (_, argument) => argument,
             });
@@ -106,9 +115,9 @@ impl<'a> Reader<'_, 'a> {
                 Symbol(")") => break,
                 Word(name) => self.declare(name, Value::at(arguments, place)?)?,
                 Symbol("...") => {
-                    self.escape_all(arguments.get(place..).unwrap_or_default())?;
+                    let further = self.further_arguments(arguments, place)?;
                     // Lua 5.1 also has the further arguments in a variable.
-                    self.locals.push(("arg", UNKNOWN));
+                    self.locals.extend([("...", further), ("arg", UNKNOWN)]);
                 }
                 _ => return None,
             }

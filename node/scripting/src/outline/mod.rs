@@ -7,6 +7,7 @@
 //! follow, and all loops but a single level of them over KEYS or ARGV.
 
 mod functions;
+mod lists;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -27,6 +28,8 @@ pub enum Argument<'a> {
     Integer(u32),
     /// An element of KEYS, or nil; with its number, from 1, if that is known.
     Key(Option<u32>),
+    /// The element of KEYS with this number, or any one value if there is none.
+    KeyOrUnknown(u32),
     /// Any number of elements of KEYS. Only the last argument can be that.
     Keys,
     /// The element of ARGV with this number, from 1.
@@ -95,13 +98,15 @@ enum Role {
 enum Target<'a> {
     Variable(&'a str),
     FieldOf(Value<'a>),
+    /// The place behind the last element.
+    EndOf(Value<'a>),
 }
 
 /// The keywords that end a block, and the globals that lead to other globals.
 const NO_VALUES: [&str; 10] =
     ["end", "else", "elseif", "until", "_G", "getfenv", "setfenv", "load", "loadstring", "coroutine"];
 
-const OPERATORS: [&str; 13] = ["+", "-", "*", "/", "%", "^", "..", "==", "~=", "<", "<=", ">", ">="];
+const OPERATORS: [&str; 11] = ["+", "-", "*", "/", "%", "^", "..", "<", "<=", ">", ">="];
 
 /// Each method reads one part of the grammar, and returns `None` to give up.
 #[derive(Default)]
@@ -114,6 +119,7 @@ struct Reader<'t, 'a> {
     entered: Vec<(usize, Role, Vec<Value<'a>>)>,
     /// The closures that may be called from anywhere, and are still to be read.
     escaped: Vec<usize>,
+    lists: Vec<Vec<Value<'a>>>,
     widened: BTreeMap<Site, Value<'a>>,
     has_widened: bool,
     /// The function to read, if the code is a library.
@@ -196,14 +202,14 @@ impl<'a> Reader<'_, 'a> {
                 return self.define(false).map(drop);
             }
             let names = self.list(Self::name)?;
-            let values = if self.skip(Symbol("=")) { self.list(Self::expression)? } else { Vec::new() };
+            let values = if self.skip(Symbol("=")) { self.expressions()? } else { Vec::new() };
             names
                 .iter()
                 .enumerate()
                 .try_for_each(|(place, name)| self.declare(name, Value::at(&values, place)?))
         } else if self.skip(Word("return")) {
             let is_bare = self.is_at_end_of_block() || self.peek() == Symbol(";");
-            let values = if is_bare { Vec::new() } else { self.list(Self::expression)? };
+            let values = if is_bare { Vec::new() } else { self.expressions()? };
             // What a function returns may go anywhere.
             if self.entered.is_empty() { Some(()) } else { self.escape_all(&values).map(drop) }
         } else if self.skip(Word("while")) {
@@ -234,7 +240,7 @@ impl<'a> Reader<'_, 'a> {
             }
             return Some(());
         }
-        let values = self.list(Self::expression)?;
+        let values = self.expressions()?;
         targets
             .into_iter()
             .enumerate()
@@ -245,6 +251,7 @@ impl<'a> Reader<'_, 'a> {
         match target {
             Target::Variable(name) => self.assign(name, value),
             Target::FieldOf(table) => self.insert(table, value),
+            Target::EndOf(table) => self.append(table, value),
         }
     }
 
@@ -265,14 +272,14 @@ impl<'a> Reader<'_, 'a> {
 
     fn for_loop(&mut self) -> Option<()> {
         let (outer, names) = (self.locals.len(), self.list(Self::name)?);
-        let element = match (self.next(), &self.list(Self::expression)?[..]) {
+        let element = match (self.next(), &self.expressions()?[..]) {
             (
                 Symbol("="),
                 [Value::Positive(_), Value::Length] | [Value::Positive(_), Value::Length, Value::Positive(_)],
             ) => UNKNOWN,
-            (Word("in"), [Value::Loop(table)]) => {
+            (Word("in"), [Value::Loop(table)] | [Value::Next, Value::Table(table, _)]) => {
                 // It may grow meanwhile.
-                if *table == Table::Collected {
+                if matches!(table, Table::Collected | Table::List(_)) {
                     self.note_unbounded();
                 }
                 table.element(UNKNOWN)
@@ -311,7 +318,11 @@ impl<'a> Reader<'_, 'a> {
         let mut value = self.operand()?;
         loop {
             value = if self.skip(Word("and")) {
-                self.operand()?.first()?
+                self.operand()?.first()?.or_nil()
+            } else if self.skip(Symbol("==")) || self.skip(Symbol("~=")) {
+                // A metamethod for this must be in the metatables of both.
+                let other = self.operand()?;
+                self.apply(Value::Inspect, &[value, other])?
             } else if OPERATORS.iter().any(|operator| self.skip(Symbol(operator))) {
                 let other = self.operand()?;
                 self.escape_all(&[value, other])?
@@ -328,10 +339,13 @@ impl<'a> Reader<'_, 'a> {
     fn unary(&mut self) -> Option<Value<'a>> {
         let value = match self.peek() {
             Symbol("#" | "-") | Word("not") => {
-                let is_length = self.next() == Symbol("#");
-                let operand = self.operand()?;
-                // `^` takes the operand first, and can pass it to a metamethod.
-                let function = if is_length && self.peek() != Symbol("^") { Value::Getn } else { UNKNOWN };
+                let (operator, operand) = (self.next(), self.operand()?);
+                let function = match (operator, self.peek()) {
+                    // `^` takes the operand first, and can pass it to a metamethod.
+                    (_, Symbol("^")) | (Symbol("-"), _) => UNKNOWN,
+                    (Symbol("#"), _) => Value::Getn,
+                    _ => Value::Inspect,
+                };
                 return self.apply(function, &[operand])?.first();
             }
             Symbol("{") => return self.table(),
@@ -345,33 +359,11 @@ impl<'a> Reader<'_, 'a> {
             Text(Some(text)) => Value::Plain(Argument::Literal(text)),
             Text(None) | Word("true") => UNKNOWN,
             Word("nil" | "false") => Value::Nil,
-            Symbol("...") => UNKNOWNS,
+            Symbol("...") => self.local("...").map_or(UNKNOWNS, |(_, values)| values),
             _ => return self.suffixed().map(|(value, _)| value),
         };
         self.next();
         Some(value)
-    }
-
-    fn table(&mut self) -> Option<Value<'a>> {
-        let (site, mut elements) = (self.rest.as_ptr().addr(), Vec::new());
-        self.expect(Symbol("{"))?;
-        while !self.skip(Symbol("}")) {
-            if self.skip(Symbol("[")) {
-                self.index()?;
-                self.expect(Symbol("="))?;
-            } else if let [Word(_), Symbol("="), rest @ ..] = self.rest {
-                self.rest = rest;
-            }
-            let element = self.expression()?;
-            elements.push(self.escape(element)?);
-            let _ = self.skip(Symbol(",")) || self.skip(Symbol(";"));
-        }
-        let are_keys = elements.iter().all(|element| matches!(element, Argument::Key(_) | Argument::Keys));
-        Some(match elements[..] {
-            [] if !self.outlives_call() => self.table_at(Table::Collected, site),
-            [_, ..] if are_keys => self.table_at(Table::SomeKeys, site),
-            _ => UNKNOWN,
-        })
     }
 
     /// What follows `[`.
@@ -388,6 +380,9 @@ impl<'a> Reader<'_, 'a> {
                 self.expect(Symbol(")"))?;
                 (inner.first()?, Target::FieldOf(UNKNOWN))
             }
+            Word(name) if self.skip_end_of(name) => {
+                return Some((UNKNOWN, Target::EndOf(self.variable(name)?)));
+            }
             Word(name) => (self.variable(name)?, Target::Variable(name)),
             _ => return None,
         };
@@ -402,7 +397,7 @@ impl<'a> Reader<'_, 'a> {
                     (Value::TableLibrary, "getn") => Value::Getn,
                     (Value::TableLibrary, "insert") => Value::Insert,
                     (Value::TableLibrary, "remove") => Value::Remove,
-                    (Value::TableLibrary, "concat") => Value::Inspect,
+                    (Value::TableLibrary, "concat") | (Value::JsonLibrary, "encode") => Value::Inspect,
                     // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
                     (Value::TableLibrary, "unpack") => Value::Unpack,
                     _ => self.escape_all(&[value])?,
@@ -435,7 +430,10 @@ impl<'a> Reader<'_, 'a> {
             "ipairs" | "pairs" => Value::Pairs,
             "unpack" => Value::Unpack,
             "pcall" => Value::Pcall,
-            "type" => Value::Inspect,
+            "next" => Value::Next,
+            "type" | "tonumber" => Value::Inspect,
+            "tostring" => Value::Tostring,
+            "cjson" => Value::JsonLibrary,
             "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,
             _ => UNKNOWN,
@@ -454,7 +452,7 @@ impl<'a> Reader<'_, 'a> {
             }
             [Symbol("("), rest @ ..] => {
                 self.rest = rest;
-                let values = self.list(Self::expression)?;
+                let values = self.expressions()?;
                 self.expect(Symbol(")"))?;
                 values
             }

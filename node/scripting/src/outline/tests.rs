@@ -11,6 +11,7 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
         Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
         Argument::Integer(number) => number.to_string(),
         Argument::Key(_) => "K".into(),
+        Argument::KeyOrUnknown(number) => format!("K{number}?"),
         Argument::Keys => "K*".into(),
         Argument::Element(at) => format!("ARGV{at}"),
         Argument::Unknown => "?".into(),
@@ -24,13 +25,16 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        ("for _, k in next, KEYS do redis.call('ttl', k) end", "ttl K"),
+        ("local k = tostring(KEYS[2]) redis.call('set', k, tonumber(ARGV[1]))", "set K2? ?"),
+        ("if not KEYS or KEYS == nil then error(cjson.encode(KEYS)) end redis.call('ttl', KEYS[1])", "ttl K"),
         (
             "local t = {} for i = 2, #KEYS do table.insert(t, KEYS[i]) end redis.call('del', unpack(t))",
             "del K*",
         ),
         ("local t = {} t[#t + 1] = KEYS[1] for _, k in ipairs(t) do redis.call('ttl', k) end", "ttl K"),
         ("local unpack = table.unpack or unpack redis.call('del', unpack(KEYS))", "del K*"),
-        ("if type(KEYS) then redis.call('set', KEYS[1], table.concat(KEYS, ',')) end", "set K ?*"),
+        ("if type(KEYS) then redis.call('set', KEYS[1], table.concat(KEYS, ',')) end", "set K ?"),
         ("local one, n = 1, 2 redis.call('zunion', one, KEYS[1], n, 1 + 1) n = 3", "zunion 1 K ? ?"),
         ("redis.call('set', ARGV[2], ARGV[1 + 1])", "set ARGV2 ?"),
         ("local k = KEYS[1] local function f(n) while n do redis.call('set', k, n) end end f(1)", "set K 1"),
@@ -54,7 +58,7 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
         ),
         ("local key, n = KEYS[1], tonumber(ARGV[1]) n = n + 1e-3 redis.call('set', key, n)", "set K ?"),
         ("local call = redis.call call('rpush', (KEYS[1]), unpack(ARGV, 2))", "rpush K ?*"),
-        ("redis.call('del', unpack(KEYS)) redis.call('set', unpack(KEYS), tostring(1))", "del K*; set K ?*"),
+        ("redis.call('del', unpack(KEYS)) redis.call('set', unpack(KEYS), tostring(1))", "del K*; set K ?"),
         ("for _, key in ipairs(KEYS) do redis.call('incr', key) end", "incr K"),
         (
             "local n = #ARGV for i = 1, n, 2 do redis.call('hset', KEYS[1], ARGV[i], {a = 1, [2] = 3}) end",
@@ -88,6 +92,12 @@ fn what_only_looks_like_a_key_is_none() {
     for code in [
         "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', KEYS[2] or 'x')",
+        "redis.call('get', tostring(ARGV[1] and KEYS[1]))",
+        "redis.call('get', tostring(KEYS[#ARGV]))",
+        "redis.call('get', tostring(KEYS[ARGV[1] and 1]))",
+        "local k if ARGV[1] then k = KEYS[1] end redis.call('get', tostring(k))",
+        "local k = KEYS[1] k = ARGV[1] and k redis.call('get', tostring(k))",
+        "table.remove(KEYS) redis.call('get', tostring(KEYS[1]))",
         "local t = {} while true do redis.call('get', t[1]) table.insert(t, 'x') end",
         "local t = {} table.insert(t, KEYS[1], 'x') redis.call('get', t[1])",
         "local t = {} table.insert(t, unpack(ARGV)) redis.call('get', t[1])",
@@ -133,6 +143,10 @@ fn a_table_that_may_have_changed_has_no_keys() {
         "KEYS[1] = 'x' table.remove(KEYS)",
         "pcall(rawset, KEYS, 1, 'x')",
         "local t = {KEYS}",
+        "KEYS[#KEYS + 1] = 'x'",
+        "table.remove(KEYS) table.insert(KEYS, 'x')",
+        "local b = 1 == KEYS .. t",
+        "local b = not KEYS ^ t",
         "local t = {[KEYS] = 1}",
         "local t t = KEYS",
         "local t = KEYS or 1",
@@ -148,6 +162,45 @@ fn a_table_that_may_have_changed_has_no_keys() {
     ] {
         let code = format!("while true do redis.call('get', KEYS[1]); {code} end");
         assert_eq!(outline(&code).as_deref(), Some("get ?"), "{code}");
+    }
+}
+
+#[test]
+fn a_list_keeps_the_places_that_nothing_can_overwrite() {
+    for (elements, change, expected) in [
+        ("'set', KEYS[1], ARGV[1]", "", "set K ARGV1"),
+        ("'del', unpack(KEYS)", "", "del K*"),
+        ("'sadd', KEYS[1], ARGV[1]", "table.insert(t, tonumber(ARGV[2]))", "sadd K1? ? ?*"),
+        ("KEYS[2]", "for i = 1, #ARGV do t[#t + 1] = ARGV[i] end", "K2? ?*"),
+        ("ARGV[1] and 'sadd', ARGV[1] and KEYS[1], KEYS[#ARGV]", "table.insert(t, 'x')", "? ? ? ?*"),
+        ("'get', KEYS[1]", "table.insert(t, 2, 'x')", "?*"),
+        ("'get', KEYS[1]", "table.insert(t, unpack(ARGV))", "?*"),
+        ("'get', KEYS[1]", "local function f(...) table.insert(t, ...) end f(2, 'x')", "?*"),
+        ("'get', KEYS[1]", "t[#ARGV + 1] = 'x'", "?*"),
+        ("'get', KEYS[1]", "t[#t + 1 - 1] = 'x'", "?*"),
+        ("'get', KEYS[1], 'x'", "table.remove(t, 2)", "?*"),
+        ("KEYS[1]", "table.remove(t) table.insert(t, 'x')", "?*"),
+        ("'get', KEYS[1]", "table.insert(t, 'x') table.sort(t)", "?*"),
+        ("'get', a = KEYS[1], 'x'", "", "?*"),
+        ("'get', KEYS[1], 'x'", "redis.call('get', unpack(t, 3))", "get ?*; get K x"),
+        ("'get', KEYS[1]", "redis.call('del', unpack(t), KEYS[1])", "del ? K; get K"),
+    ] {
+        let code = format!("local t = {{{elements}}} {change} redis.call(unpack(t))");
+        assert_eq!(outline(&code).as_deref(), Some(expected), "{code}");
+    }
+}
+
+#[test]
+fn further_arguments_keep_their_places() {
+    for (arguments, expected) in [
+        ("1, KEYS[1], 'x'", "del K x"),
+        ("1", "del"),
+        ("unpack(KEYS)", "del K*"),
+        ("unpack(ARGV)", "del ?*"),
+        ("1, unpack(ARGV), KEYS[1]", "del ? K"),
+    ] {
+        let code = format!("local function f(_, ...) redis.call('del', ...) end f({arguments})");
+        assert_eq!(outline(&code).as_deref(), Some(expected), "{code}");
     }
 }
 
@@ -233,6 +286,7 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
         "for i = 1, #ARGV, 0 do end",
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",
         "for _ in pairs({}) do end",
+        "local t = {KEYS[1]} for _ in ipairs(t) do table.insert(t, 1) end",
         "local t = {} t[1] = KEYS[1] for _, k in ipairs(t) do table.insert(t, k) end",
     ] {
         assert!(!read(code.as_bytes(), None).unwrap().ends_soon, "{code}");

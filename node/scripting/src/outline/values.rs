@@ -10,11 +10,16 @@ use super::{Reader, Role};
 /// Identifies the place in the text that declares a variable or creates a table.
 pub(super) type Site = usize;
 
-/// What is known of the value of an expression. Each may also be nil or false, with which no command can be called.
+/// What is known of the value of an expression. Each may also be nil or false, with which no command can be called,
+/// except for a number, a plain literal, and a plain key whose number is within KEYS.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Value<'a> {
     Nil,
     Plain(Argument<'a>),
+    /// One of those three, or nil or false.
+    Optional(Argument<'a>),
+    /// The values with this index in [`Reader::lists`].
+    Several(usize),
     /// One of two strings.
     Either([&'a [u8]; 2]),
     /// A whole number from 1 on.
@@ -30,13 +35,16 @@ pub(super) enum Value<'a> {
     /// The function with this index in [`Reader::closures`].
     Closure(usize),
     Pairs,
+    Next,
     Unpack,
+    Tostring,
+    JsonLibrary,
     Pcall,
     TableLibrary,
     Getn,
     Insert,
     Remove,
-    /// A function that neither changes nor keeps a table, such as `type`.
+    /// A function that neither changes nor keeps a table, and has one result, such as `type`.
     Inspect,
 }
 
@@ -47,8 +55,10 @@ pub(super) enum Table {
     Argv,
     /// The script has made it of elements of KEYS.
     SomeKeys,
-    /// It begins empty in each call, and the script adds only such elements. No other kind of table may grow.
+    /// It begins empty in each call, and the script adds only such elements.
     Collected,
+    /// It has the values with this index in [`Reader::lists`]. Only these last two kinds may grow.
+    List(usize),
 }
 
 const KEY: Value<'_> = Value::Plain(Key(None));
@@ -60,7 +70,7 @@ impl Table {
         Value::Plain(match (self, index) {
             (Table::Keys, Value::Positive(at)) => Key(Some(at)),
             (Table::Argv, Value::Positive(at)) => Argument::Element(at),
-            (Table::Argv, _) => Unknown,
+            (Table::Argv | Table::List(_), _) => Unknown,
             _ => Key(None),
         })
     }
@@ -71,10 +81,24 @@ impl<'a> Value<'a> {
     pub(super) fn first(self) -> Option<Value<'a>> {
         match self {
             Value::Plain(Keys) => Some(KEY),
-            Value::Plain(Unknowns) => Some(UNKNOWN),
+            Value::Plain(Unknowns) | Value::Several(_) => Some(UNKNOWN),
             Value::Loop(_) => None,
             value => Some(value),
         }
+    }
+
+    /// The same, or nil or false.
+    pub(super) fn or_nil(self) -> Value<'a> {
+        match self {
+            Value::Plain(argument @ (Literal(_) | Key(Some(_)))) => Value::Optional(argument),
+            Value::Positive(number) => Value::Optional(Argument::Integer(number)),
+            _ => self,
+        }
+    }
+
+    /// What it is unless it is nil or false.
+    pub(super) fn if_any(self) -> Value<'a> {
+        if let Value::Optional(argument) = self { Value::Plain(argument) } else { self }
     }
 
     /// What the variable at `place` gets from a list of expressions.
@@ -92,7 +116,8 @@ impl<'a> Reader<'_, 'a> {
     /// Lets a value go where the reader does not follow it; `None` if it could call commands from there unseen.
     pub(super) fn escape(&mut self, value: Value<'a>) -> Option<Argument<'a>> {
         match value {
-            Value::Plain(argument) => return Some(argument),
+            Value::Plain(argument) | Value::Optional(argument) => return Some(argument),
+            Value::Several(_) => return Some(Unknowns),
             Value::Positive(number) => return Some(Argument::Integer(number)),
             Value::Redis | Value::RedisCall | Value::RegisterFunction | Value::Loop(_) => return None,
             Value::Table(_, site) => self.widen(site, UNKNOWN)?,
@@ -109,9 +134,10 @@ impl<'a> Reader<'_, 'a> {
     /// What is known of a value that is one of these two.
     pub(super) fn join(&mut self, one: Value<'a>, other: Value<'a>) -> Option<Value<'a>> {
         use Value::{Either, Nil, Plain};
-        Some(match (one, other) {
+        Some(match (one.if_any(), other.if_any()) {
             _ if one == other => one,
-            (Nil, value @ (Plain(_) | Either(_))) | (value @ (Plain(_) | Either(_)), Nil) => value,
+            (one, other) if one == other => one.or_nil(),
+            (Nil, value @ (Plain(_) | Either(_))) | (value @ (Plain(_) | Either(_)), Nil) => value.or_nil(),
             (Plain(Key(_)), Plain(Key(_))) => KEY,
             (Plain(Literal(a)), Plain(Literal(b))) => Either([a.min(b), a.max(b)]),
             (Either(both), Plain(Literal(a))) | (Plain(Literal(a)), Either(both)) if both.contains(&a) => {
@@ -125,7 +151,7 @@ impl<'a> Reader<'_, 'a> {
         self.join(value, self.widened.get(&site).copied().unwrap_or(value))
     }
 
-    fn widen(&mut self, site: Site, value: Value<'a>) -> Option<()> {
+    pub(super) fn widen(&mut self, site: Site, value: Value<'a>) -> Option<()> {
         let value = self.widened(site, value)?;
         self.widened.insert(site, value);
         self.has_widened = true;
@@ -155,7 +181,7 @@ impl<'a> Reader<'_, 'a> {
     }
 
     pub(super) fn insert(&mut self, table: Value<'a>, value: Value<'a>) -> Option<()> {
-        match (table, value) {
+        match (table, value.if_any()) {
             (Value::Table(Table::Collected, _), Value::Plain(Key(_))) if !self.outlives_call() => Some(()),
             _ => self.escape_all(&[table, value]).map(drop),
         }

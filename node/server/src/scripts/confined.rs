@@ -116,7 +116,8 @@ impl Scripting {
             _ if !summary.stays_with_keys || !gets_keys && !summary.ends_soon => ScriptKeys::Unknown,
             _ if summary.is_confined() => ScriptKeys::Confined,
             _ if summary.counted_channels(argv).next().is_some() => {
-                let names_all = summary.counted_channels(argv).all(|channel| *channel != Source::Unknown);
+                let names_all =
+                    summary.counted_channels(argv).all(|channel| channel.names([keys, argv]).is_some());
                 // A client that subscribes on another core meanwhile is not counted, so that time must be short.
                 if summary.ends_soon && names_all && declares_all() {
                     ScriptKeys::Counting
@@ -256,6 +257,9 @@ mod tests {
         for (body, name, expected) in [
             ("redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Declared),
             ("redis.call(ARGV[1], KEYS[1], 'text')", "Publish", ScriptKeys::Declared),
+            ("redis.call('get', tostring(KEYS[1]))", "", ScriptKeys::Declared),
+            ("redis.call('get', tostring(KEYS[9]))", "", ScriptKeys::Unknown),
+            ("return redis.call('publish', tostring(KEYS[9]), 1)", "", ScriptKeys::Unknown),
             ("redis.call(ARGV[1], 'other', 'text')", "SET", ScriptKeys::Unknown),
             ("redis.call(ARGV[2], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Unknown),
             ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Counting),

@@ -100,23 +100,20 @@ impl Reach {
         let has_tags = keys.iter().all(|key| has_tag(key)) || self.expects_tags && common_tag(keys).is_some();
         let stays = !is_free && (!self.is_cross_core || has_tags);
         for &(ref source, usage) in &Summary::of(code.text()).keys {
-            match source {
-                Source::Declared(_) | Source::Literal(_) | Source::Element(_) => {
-                    for key in source.names([keys, rest]).unwrap_or_default() {
-                        self.add_key(
-                            key,
-                            !matches!(source, Source::Declared(_)) && !keys.contains(&key),
-                            usage,
-                        );
-                    }
+            if let Some(names) = source.names([keys, rest]) {
+                for key in names {
+                    self.add_key(key, !matches!(source, Source::Declared(_)) && !keys.contains(&key), usage);
                 }
+                continue;
+            }
+            match source {
                 Source::Pattern => self.add_pattern(),
                 _ if source.is_message(rest) => {}
-                Source::Unknown | Source::OfCommand(_) if stays => {
+                _ if stays && *source != Source::All => {
                     keys.iter().for_each(|key| self.add_key(key, true, usage));
                     self.is_assumed = true;
                 }
-                Source::Unknown | Source::OfCommand(_) | Source::All => {
+                _ => {
                     keys.iter().for_each(|key| self.add_key(key, false, usage));
                     self.add_any_slot(usage);
                 }

@@ -12,6 +12,8 @@ use crate::mesh::frame::Words;
 pub(super) enum Source {
     /// The element of KEYS with this number, from 1, or any of them.
     Declared(Option<u32>),
+    /// The element of KEYS with this number. It is unknown in a call that has none.
+    IfDeclared(u32),
     Literal(Vec<u8>),
     /// The element of ARGV with this number, from 1.
     Element(u32),
@@ -28,6 +30,7 @@ impl Source {
     fn of(argument: &Argument<'_>) -> Source {
         match argument {
             Argument::Key(number) => Source::Declared(*number),
+            Argument::KeyOrUnknown(number) => Source::IfDeclared(*number),
             Argument::Keys => Source::Declared(None),
             Argument::Literal(key) => Source::Literal(key.to_vec()),
             Argument::Element(number) => Source::Element(*number),
@@ -42,6 +45,7 @@ impl Source {
         Some(match self {
             Source::Declared(None) => Words::from_slice(keys),
             Source::Declared(Some(number)) => element(keys, *number),
+            Source::IfDeclared(number) if *number as usize <= keys.len() => element(keys, *number),
             Source::Element(number) => element(argv, *number),
             Source::Literal(name) => Words::from_slice(&[name]),
             _ => return None,
