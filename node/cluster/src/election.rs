@@ -226,8 +226,8 @@ impl Cluster {
         let factor = self.config.replica_validity_factor;
         // A master that has made way had all data then, also if its successor fails before it has connected.
         let is_intact = self.replication.offset > 0 && !self.replication.left_behind;
-        let made_way_at = if is_intact { self.made_way_at } else { 0 };
-        let age = now.saturating_sub(self.replication.master_last_seen.max(made_way_at));
+        let had_data_at = if is_intact { self.had_data_at } else { 0 };
+        let age = now.saturating_sub(self.replication.master_last_seen.max(had_data_at));
         // Do not count the time it took to detect the failure.
         let age = if age > self.config.node_timeout { age - self.config.node_timeout } else { age };
         factor != 0 && age > self.config.repl_ping_period_s * 1000 + self.config.node_timeout * factor

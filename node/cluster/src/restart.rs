@@ -36,9 +36,12 @@ pub(crate) struct Restart {
 }
 
 impl Cluster {
-    /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
+    /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset,
+    /// or 0 if they are of an earlier config epoch.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
         (self.in_sync.is_whole, self.has_live_data) = (Some(false), false);
+        // The snapshots of a group do not tell their epoch.
+        self.nodes[self.me].has_own_snapshot = offset > 0 && !self.config.is_group;
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
@@ -84,6 +87,7 @@ impl Cluster {
         if self.myself().serves_slots() && self.awaits_replica(&mut restart, now) {
             self.restart = Some(restart);
         } else {
+            self.nodes[self.me].has_own_snapshot = false;
             self.todo.update_state = true;
         }
     }
@@ -204,6 +208,15 @@ impl Cluster {
         self.role_balance.stands_in = stands_in;
     }
 
+    /// Whether a restarted `master` is right to take the data of this replica for newer.
+    fn has_newer_data_than(&self, master: &Node) -> bool {
+        let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
+        // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
+        let is_ahead =
+            self.has_live_data && !master.has_own_snapshot && self.replication.data_offset > master.offset;
+        self.replication.offset > 0 && (has_followed || is_ahead)
+    }
+
     /// Handles the request of `master`, which has restarted with older data.
     pub(crate) fn master_is_stale(&mut self, master: NodeIndex, has_no_aof: bool, now: u64) {
         // With the link up, either the request is outdated, or the loss of the link will be noticed before the next.
@@ -213,8 +226,7 @@ impl Cluster {
         // In a group, only a process without data has the offset 0.
         let is_only_copy =
             self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
-        // The offset of a replica that has restarted too may belong to another history.
-        let has_data = self.has_live_data && self.replication.offset > 0 || is_only_copy;
+        let has_data = self.has_newer_data_than(&self.nodes[master]) || is_only_copy;
         let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
         if is_better && !self.is_excluded(self.me, master) {

@@ -217,8 +217,8 @@ impl Cluster {
         let predecessor = self.predecessor.take().filter(|_| self.promoted_at != 0);
         let is_predecessor = predecessor.is_some_and(|(id, _)| id == self.nodes[master].id);
         let has_made_way = (self.manual.replica == Some(master) || is_predecessor) && !full_sync;
-        self.made_way_at = if has_made_way { self.clock } else { 0 };
-        self.has_live_data = has_made_way || self.has_live_data && !full_sync;
+        self.had_data_at = if has_made_way { self.clock } else { 0 };
+        self.has_live_data &= !full_sync;
         self.follow_master();
         self.reset_manual_failover();
         self.election.forget();
@@ -237,6 +237,10 @@ impl Cluster {
         let following = Following { master: node.id, ip: node.address.ip.clone(), port };
         if self.following.as_ref() == Some(&following) {
             return;
+        }
+        if self.following.as_ref().is_some_and(|old| old.master == following.master) {
+            // Replication takes a new address for a new master, and forgets that time.
+            self.had_data_at = self.had_data_at.max(self.replication.master_last_seen);
         }
         let full_sync = std::mem::take(&mut self.needs_full_sync);
         let (id, ip) = (following.master, following.ip.clone());

@@ -55,6 +55,8 @@ pub struct Replication {
     pub left_behind: bool,
     /// For a replica: its offset is 0 only to keep clients away while it loads a snapshot. It still has its old data.
     pub hides_offset: bool,
+    /// The offset of the data, also if `offset` is lower because they have diverged from those of the master.
+    pub data_offset: i64,
 }
 
 /// Work deferred to the end of the current event.
@@ -112,8 +114,9 @@ pub struct Cluster {
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
     pub(crate) was_absent: bool,
-    /// When this node last made way with all data, in a manual failover or for its predecessor; 0 if it has not.
-    pub(crate) made_way_at: u64,
+    /// When this node last had the data of its master before the present link; 0 if never. It has then made way, in a manual
+    /// failover or for its predecessor, or followed that master at another address.
+    pub(crate) had_data_at: u64,
     /// It has served or replicated the data of its shard in this run.
     pub(crate) has_live_data: bool,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
@@ -195,7 +198,7 @@ impl Cluster {
             leaving: None,
             predecessor: None,
             was_absent: true,
-            made_way_at: 0,
+            had_data_at: 0,
             has_live_data: false,
             promoted_at: 0,
             restart: None,

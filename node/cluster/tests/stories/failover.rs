@@ -186,6 +186,38 @@ fn a_successor_that_restarts_empty_gives_way_to_a_master_that_saw_the_cluster_do
 }
 
 #[test]
+fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successor() {
+    // One from before the promotion is loaded as if its offset were 0.
+    for (saved, loaded, winner) in [(90, 0, 0), (110, 0, 3), (90, 90, 3)] {
+        let mut net = Net::cluster(3, 3);
+        net.offsets.extend([(0, 100), (3, saved)]);
+        net.unlinked.insert(0);
+        net.advance(200);
+        net.ok(3, "failover force");
+        until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
+        net.advance(200);
+        net.with(3, |node, now| node.snapshot_loaded(loaded, now));
+        until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
+        assert!(net.nodes[winner].myself().is_master(), "{saved} {loaded}");
+    }
+}
+
+#[test]
+fn a_master_that_returns_at_another_address_with_an_older_snapshot_gives_way() {
+    let mut net = Net::cluster(3, 3);
+    net.offsets.extend([(0, 90), (3, 100)]);
+    let config = cluster::Config { announce_ip: Some("127.0.0.2".into()), ..crate::kit::config(0) };
+    net.with(0, |node, now| node.set_config(config, now));
+    let is_new_link =
+        |effect: &Effect| matches!(effect, Effect::BecomeReplicaOf { ip, .. } if ip == "127.0.0.2");
+    until(&mut net, "the new address", 5000, |net| net.seen.iter().any(|(_, effect)| is_new_link(effect)));
+    net.unlinked.insert(3);
+    net.advance(200);
+    net.with(0, |node, now| node.snapshot_loaded(90, now));
+    until(&mut net, "the return of the data", 10_000, |net| net.nodes[3].myself().is_master());
+}
+
+#[test]
 fn manual_failover_gives_up() {
     let mut net = Net::cluster(3, 3);
     net.offsets.insert(0, 100);

@@ -155,11 +155,18 @@ impl Net {
         let (offset, left_behind) =
             (self.offsets.get(&i).copied().unwrap_or(1), self.left_behind.contains(&i));
         if self.unlinked.contains(&i) {
-            return Replication { offset, left_behind, ..Replication::default() };
+            return Replication { offset, data_offset: offset, left_behind, ..Replication::default() };
         }
         let hides_offset = self.loading.contains(&i);
-        let offset = if hides_offset { 0 } else { offset };
-        Replication { offset, master_last_seen: self.now, link_up: !left_behind, left_behind, hides_offset }
+        let (offset, data_offset) = (if hides_offset { 0 } else { offset }, offset);
+        Replication {
+            offset,
+            data_offset,
+            master_last_seen: self.now,
+            link_up: !left_behind,
+            left_behind,
+            hides_offset,
+        }
     }
 
     /// Advances the time in ticks.

@@ -136,8 +136,10 @@ impl Member {
             self.last_acked = self.last_acked.max(self.last_seen);
         }
         let left_behind = master.as_ref().is_some_and(|master| master.stopped.is_some());
+        let offset = shared.offset().max(u64::from(self.had_data == Some(true))) as i64;
         cluster::Replication {
-            offset: shared.offset().max(u64::from(self.had_data == Some(true))) as i64,
+            offset,
+            data_offset: offset,
             master_last_seen: if left_behind { 0 } else { self.last_seen },
             link_up: master.is_some_and(|master| master.link.is_up()) && self.due_duty(config) == self.duty,
             left_behind,

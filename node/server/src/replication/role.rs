@@ -121,6 +121,7 @@ impl Replication {
         let offset = upstream.map_or(self.offset(), |upstream| upstream.announced_offset(self.offset()));
         cluster::Replication {
             offset: offset as i64,
+            data_offset: self.offset() as i64,
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
             link_up: upstream.is_some_and(Upstream::is_up),
             left_behind: upstream.is_some_and(|upstream| upstream.left_behind),

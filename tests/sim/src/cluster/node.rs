@@ -131,6 +131,7 @@ impl SimNode {
     pub fn report_replication(&mut self) {
         let replication = Replication {
             offset: self.offset,
+            data_offset: self.offset,
             master_last_seen: self.master_last_seen,
             link_up: self.following.is_some() && self.in_step,
             left_behind: false,
