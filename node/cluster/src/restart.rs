@@ -36,12 +36,9 @@ pub(crate) struct Restart {
 }
 
 impl Cluster {
-    /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset,
-    /// or 0 if they are of an earlier config epoch.
+    /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
         (self.in_sync.is_whole, self.has_live_data) = (Some(false), false);
-        // The snapshots of a group do not tell their epoch.
-        self.nodes[self.me].has_own_snapshot = offset > 0 && !self.config.is_group;
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
@@ -52,6 +49,17 @@ impl Cluster {
         });
         self.todo.update_state = true;
         self.finish(now);
+    }
+
+    /// The same if there are none, or if they are of an earlier config epoch. Their offset may then count another history.
+    pub fn early_data_loaded(&mut self, now: u64) {
+        self.nodes[self.me].has_early_data = true;
+        self.snapshot_loaded(0, now);
+    }
+
+    /// The config epoch for a snapshot. Saving early data again must not make them pass for recent.
+    pub fn epoch_of_data(&self) -> u64 {
+        if self.myself().has_early_data { 0 } else { self.myself().config_epoch }
     }
 
     /// Called at a start, when a current append-only file was loaded. It `is_synced` if each write was on disk before it
@@ -87,7 +95,7 @@ impl Cluster {
         if self.myself().serves_slots() && self.awaits_replica(&mut restart, now) {
             self.restart = Some(restart);
         } else {
-            self.nodes[self.me].has_own_snapshot = false;
+            self.nodes[self.me].has_early_data = false;
             self.todo.update_state = true;
         }
     }
@@ -213,7 +221,7 @@ impl Cluster {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
         // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
         let is_ahead =
-            self.has_live_data && !master.has_own_snapshot && self.replication.data_offset > master.offset;
+            self.has_live_data && master.has_early_data && self.replication.data_offset > master.offset;
         self.replication.offset > 0 && (has_followed || is_ahead)
     }
 

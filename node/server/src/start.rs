@@ -340,12 +340,17 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         } else {
             core.loading.end()
         }
-        // A current AOF may hold writes that no replica has got.
-        let (offset, now) = (core.replication.facts().offset, core.env.bus_now());
-        if is_current {
-            core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now);
-        } else if !imports {
-            core.cluster.snapshot_loaded(if loaded == storage::Loaded::AtOffset { offset } else { 0 }, now);
+        let (facts, now) = (core.replication.facts(), core.env.bus_now());
+        let has_nothing = facts.offset == 0 && core.data.keys().are_empty();
+        core.cluster.set_replication(facts);
+        match loaded {
+            // A current AOF may hold writes that no replica has got.
+            storage::Loaded::Current => {
+                core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now)
+            }
+            _ if imports => {}
+            storage::Loaded::AtOffset if !has_nothing => core.cluster.snapshot_loaded(facts.offset, now),
+            _ => core.cluster.early_data_loaded(now),
         }
         core.shared.group.note_load(is_current);
         core.settle_loaded_aof();

@@ -128,6 +128,30 @@ fn a_killed_master_that_is_back_with_older_data_gives_way() {
 }
 
 #[test]
+fn an_old_snapshot_that_is_saved_again_does_not_erase_the_former_master() {
+    let (former, mut winner) = pair();
+    let mut client = Client::connect(former.port);
+    for (line, saves) in [("SET a old", true), ("SET a new", false)] {
+        client.line(line);
+        assert_eq!(client.line("WAIT 1 0"), Value::Integer(1));
+        if saves {
+            assert_eq!(ask(winner.port, "SAVE"), "OK");
+        }
+    }
+    assert_eq!(ask(winner.port, "ACL SETUSER default -psync -sync"), "OK");
+    assert_eq!(ask(winner.port, "CLUSTER FAILOVER FORCE"), "OK");
+    wait_until("the roles have changed", || !is_master(former.port));
+    former.freeze();
+    for _ in 0..2 {
+        winner.kill();
+        winner.restart(&[]).expect("it starts");
+        wait_until("it saves", || ask(winner.port, "SAVE") == "OK");
+    }
+    former.thaw();
+    wait_until("the former master serves the last write", || ask(former.port, "GET a") == "new");
+}
+
+#[test]
 fn a_replica_that_has_stopped_takes_over_only_on_order() {
     let (mut masters, replicas) = cluster([Valkey, Ours, Ours], &[(Ours, 0)]);
     let (master, replica) = (masters[0].port, replicas[0].port);

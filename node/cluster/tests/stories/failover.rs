@@ -165,7 +165,7 @@ fn a_successor_that_restarts_empty_gives_way_to_a_node_that_has_not_connected_ye
         net.kill(lost);
         net.offsets.insert(3, 0);
         net.advance(200);
-        net.with(3, |node, now| node.snapshot_loaded(0, now));
+        net.with(3, |node, now| node.early_data_loaded(now));
         until(&mut net, "the return of the data", 10_000, |net| net.nodes[survivor].myself().is_master());
     }
 }
@@ -181,14 +181,14 @@ fn a_successor_that_restarts_empty_gives_way_to_a_master_that_saw_the_cluster_do
     until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
     net.offsets.insert(3, 0);
     net.advance(200);
-    net.with(3, |node, now| node.snapshot_loaded(0, now));
+    net.with(3, |node, now| node.early_data_loaded(now));
     until(&mut net, "the return of the data", 10_000, |net| net.nodes[0].myself().is_master());
 }
 
 #[test]
 fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successor() {
-    // One from before the promotion is loaded as if its offset were 0.
-    for (saved, loaded, winner) in [(90, 0, 0), (110, 0, 3), (90, 90, 3)] {
+    // An outdated AOF has no offset.
+    for (saved, is_early, winner) in [(90, true, 0), (110, true, 3), (90, false, 3), (0, false, 3)] {
         let mut net = Net::cluster(3, 3);
         net.offsets.extend([(0, 100), (3, saved)]);
         net.unlinked.insert(0);
@@ -196,9 +196,12 @@ fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successo
         net.ok(3, "failover force");
         until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
         net.advance(200);
-        net.with(3, |node, now| node.snapshot_loaded(loaded, now));
+        net.with(
+            3,
+            |node, now| if is_early { node.early_data_loaded(now) } else { node.snapshot_loaded(saved, now) },
+        );
         until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
-        assert!(net.nodes[winner].myself().is_master(), "{saved} {loaded}");
+        assert!(net.nodes[winner].myself().is_master(), "{saved} {is_early}");
     }
 }
 

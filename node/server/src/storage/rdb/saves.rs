@@ -228,7 +228,7 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     core.saves.unschedule();
     let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
-    aux.push((CONFIG_EPOCH, core.cluster.myself().config_epoch.to_string().into_bytes()));
+    aux.push((CONFIG_EPOCH, core.cluster.epoch_of_data().to_string().into_bytes()));
     let omits_keys =
         claim.arriving.iter().chain(claim.taken.iter()).any(|slot| has_keys_in(&core.data, slot));
     // DEBUG RELOAD saves within a transaction, whose writes are not in the stream yet.
