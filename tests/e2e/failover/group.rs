@@ -239,3 +239,30 @@ fn a_write_right_after_replicaof_no_one_waits_for_the_promotion() {
     member.expect("INCR a", "-READONLY");
     member.expect("REPLICAOF NO ONE;INCR a", ":1");
 }
+
+#[test]
+fn the_winner_of_a_forced_failover_gives_way_unless_it_has_saved_since() {
+    for saves_again in [false, true] {
+        let [former, mut winner] = [0, 1].map(|at| {
+            Member::start(2, &format!("{} --synchronous-replication no", ["--bootstrap yes", LAYOUT][at]))
+        });
+        former.expect("GROUP CREATE", "+OK");
+        former.add(&winner);
+        winner.await_info(&["group_voters:2", "group_state:ok"]);
+        // It relays only when it knows that it is a replica.
+        winner.expect("SET a old;WAIT 1 0", ":1");
+        winner.order("SAVE", "+OK");
+        former.expect("SET a before;WAIT 1 0", ":1");
+        winner.order("ACL SETUSER default -psync -sync;GROUP FAILOVER FORCE", "+OK");
+        winner.await_lead();
+        former.await_info(&["group_role:replica"]);
+        if saves_again {
+            winner.expect("SET a after;SAVE", "+OK");
+        }
+        winner.process.kill();
+        winner.process.restart(&[]).unwrap();
+        let (master, value) = if saves_again { (&winner, "after") } else { (&former, "before") };
+        master.await_lead();
+        master.expect("GET a", value);
+    }
+}

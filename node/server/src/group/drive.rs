@@ -72,6 +72,9 @@ fn announce_data(core: &mut Core, has_data: bool) {
     let facts = shared.replication.with(|shared| member.facts(shared, config));
     member.cluster.set_replication(facts);
     match is_witness || shared.group.lacks_log.load(SeqCst) {
+        true if has_data && !shared.group.has_recent_data.load(SeqCst) => {
+            member.cluster.early_data_loaded(now)
+        }
         true => member.cluster.snapshot_loaded(facts.offset, now),
         false => member.cluster.log_loaded(settings::syncs_every_write(config), now),
     }

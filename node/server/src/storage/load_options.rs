@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The RDB field in which a master stores its migrating and importing slots.
 pub const OPEN_SLOTS: &str = "cluster-slot-states";
 
-/// The auxiliary field with the config epoch of the node that has saved a file.
+/// The auxiliary field with the config epoch of the node that has saved a file, or 0 if a promotion outdates it anyway.
 pub const CONFIG_EPOCH: &str = "config-epoch";
 
 /// What to do with expired keys in a snapshot.
