@@ -72,7 +72,7 @@ impl Judge<'_> {
 
     /// Why the files that a process has left may lack a write.
     pub fn not_on_disk(&self, end: &End, write: &Write) -> Option<Exception> {
-        let Files { aof, saved_at, unsynced_since, failing_since } = end.files;
+        let Files { aof, saved_at, unsynced_since, stopped_since, failing_since } = end.files;
         let is_near = |time: Duration| write.acknowledged() >= time.saturating_sub(SYNC_LAG);
         match (aof, end.how) {
             (_, Ending::LostDisk) => Some(NOT_SAVED),
@@ -84,7 +84,9 @@ impl Judge<'_> {
             _ if self.setup.syncs_always || write.is_synced => None,
             _ if failing_since.is_some_and(is_near) => Some(DISK_ERROR),
             (_, Ending::Crash) => None,
-            (_, Ending::PowerCut) => is_near(unsynced_since.min(end.down.from)).then_some(NOT_SYNCED),
+            (_, Ending::PowerCut) => {
+                is_near(unsynced_since.min(stopped_since.unwrap_or(end.down.from))).then_some(NOT_SYNCED)
+            }
         }
     }
 

@@ -144,12 +144,15 @@ pub async fn stall(world: &'static World, step: Step, dice: &mut Dice) -> Option
 
 /// Keeps a whole process from running.
 pub async fn stop(world: &'static World, step: Step) -> Option<()> {
-    let process = world.machines[step.machine].running()?;
+    let machine = &world.machines[step.machine];
+    let process = machine.running()?;
     kernel::note(format_args!("machine {} is stopped for {:?}", step.machine, step.length));
     world.history.borrow_mut().enter_outage(step.length);
     process.signal(Signal::Stop);
+    machine.change_files(|files| _ = files.stopped_since.get_or_insert(kernel::now()));
     kernel::sleep(step.length).await;
     process.signal(Signal::Cont);
+    machine.change_files(|files| files.stopped_since = None);
     Some(())
 }
 

@@ -57,6 +57,8 @@ pub struct Files {
     pub saved_at: Duration,
     /// The earliest time at which a slow disk or a crash may have put off an fsync.
     pub unsynced_since: Duration,
+    /// Since when the process is stopped, and so cannot begin one.
+    pub stopped_since: Option<Duration>,
     /// The time at which the disk began to fail, if it has done so under this process.
     pub failing_since: Option<Duration>,
 }

@@ -63,6 +63,7 @@ impl Machine {
             aof: Aof::Off,
             saved_at: Duration::ZERO,
             unsynced_since: Span::OPEN,
+            stopped_since: None,
             failing_since: None,
         };
         let (cores, follows) = setup.first_start(index);
@@ -207,6 +208,7 @@ impl Machine {
             kernel::spawn(synchronous::watch_recovery(world));
         }
         world.books.borrow_mut().writes.iter_mut().for_each(|write| write.reached[machine] = None);
+        self.change_files(|files| files.stopped_since = None);
         self.change_files(|files| match how {
             Ending::Shutdown if world.setup.has_save_points => files.saved_at = kernel::now(),
             Ending::Crash => files.unsynced_since = files.unsynced_since.min(kernel::now()),
