@@ -332,8 +332,10 @@ fn logs_with_a_replication_offset() {
 
 #[test]
 fn the_only_member_of_a_group() {
-    let server = open(ringmaster(1, &["--ingress-port", &free_ports(1).to_string()]), "0.3.0/group", &[]);
-    let mut client = Client::connect(server.port);
-    wait_until("it serves", || client.line("GET a").text() == "1");
-    assert!(client.info("group_myid").starts_with("20e3068c"));
+    for (sample, id) in [("0.3.0/group", "20e3068c"), ("0.3.0/group-position", "5920b935")] {
+        let server = open(ringmaster(1, &["--ingress-port", &free_ports(1).to_string()]), sample, &[]);
+        let mut client = Client::connect(server.port);
+        wait_until("it serves", || client.line("GET a").text() == "1");
+        assert!(client.info("group_myid").starts_with(id));
+    }
 }

@@ -351,6 +351,8 @@ marks! {
     RestartAwaitsLoadingReplica,
     /// A node takes over from a restarted master to which it has never been connected.
     UnlinkedReplicaTakesOver,
+    /// A replica declines to replace a restarted master, whose snapshot is newer.
+    ReplicaIsBehindSnapshot,
     /// WAIT tells a client that a full synchronization may have replaced its writes.
     WaitReportsLoss,
     /// A full synchronization begins on a replica that may have writes which its master lacks.

@@ -11,7 +11,7 @@ use crate::census::Count;
 use crate::links::LinkId;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
-use crate::wire::{Body, Extension, GossipEntry, Header, Heartbeat, HeartbeatKind, message_flag};
+use crate::wire::{Body, Extension, GossipEntry, Header, Heartbeat, HeartbeatKind, message_flag, own_flag};
 
 /// The fewest gossip entries in a heartbeat.
 const MIN_GOSSIP: usize = 3;
@@ -88,7 +88,10 @@ impl Cluster {
         now: u64,
     ) -> Bytes {
         let gossip = about.iter().map(|node| self.gossip_entry(&self.nodes[*node], now)).collect();
-        let beat = Heartbeat { kind, gossip, extensions: self.extensions(now) };
+        let mut beat = Heartbeat { kind, gossip, extensions: self.extensions(now) };
+        if flag & (own_flag::STALE | own_flag::DECLINES) == own_flag::STALE {
+            beat.extensions.push(Extension::Loaded(self.loaded_position));
+        }
         self.packet_with(message_flag::EXTENSIONS, Body::Heartbeat(beat), |header| header.own_flags |= flag)
     }
 

@@ -186,8 +186,8 @@ pub struct Node {
     pub(crate) is_unready: bool,
     /// Whether it had [`crate::wire::message_flag::HIDES_OFFSET`].
     pub(crate) hides_offset: bool,
-    /// See [`crate::wire::message_flag::EARLY_DATA`].
-    pub(crate) has_early_data: bool,
+    /// See [`crate::wire::message_flag::UNRANKED_DATA`].
+    pub(crate) has_unranked_data: bool,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
     /// The [`crate::wire::revision`] in its last packet.
@@ -252,7 +252,7 @@ impl Node {
             has_sent_packet: false,
             is_unready: false,
             hides_offset: false,
-            has_early_data: false,
+            has_unranked_data: false,
             lacks_sets: false,
             revision: 0,
             is_introduced: false,

@@ -176,7 +176,7 @@ impl Cluster {
             (node.offset, node.offset_received, node.plan) = (header.offset as i64, now, header.plan);
             node.is_unready = header.own_flags & own_flag::UNREADY != 0;
             node.hides_offset = header.message_flags & message_flag::HIDES_OFFSET != 0;
-            node.has_early_data = header.message_flags & message_flag::EARLY_DATA != 0;
+            node.has_unranked_data = header.message_flags & message_flag::UNRANKED_DATA != 0;
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
@@ -265,7 +265,7 @@ impl Cluster {
             self.master_reported_late(sender, now);
         }
         if flags & own_flag::STALE != 0 && via != Source::Relay {
-            self.master_is_stale(sender, flags & own_flag::NO_AOF != 0, now);
+            self.master_is_stale(sender, flags & own_flag::NO_AOF != 0, beat, now);
         }
         if flags & own_flag::DECLINES != 0 && via != Source::Relay {
             self.takeover_declined(sender, flags & own_flag::STALE != 0, now);

@@ -2,7 +2,8 @@
 //!
 //! A supervisor can bring a killed process back before it is replaced. Without a log it then has an old snapshot or
 //! nothing, and its replicas would copy that. So it serves neither clients nor replicas until it has heard their offsets.
-//! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE. A silent replica is
+//! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE. The request has the
+//! [`crate::Position`] of its data, and a replica that is behind it declines. A silent replica is
 //! awaited as long as a slot migration would wait for it (`successors`).
 //!
 //! With `synchronous-replication`, the members of its in-sync set have every acknowledged write. So it waits for them
@@ -16,7 +17,7 @@ use base::probe::{self, Mark};
 use crate::health::WRITABLE_DELAY_MS;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
-use crate::wire::own_flag;
+use crate::wire::{Extension, Heartbeat, own_flag};
 
 /// Time between requests to take over, ms.
 const ASK_MS: u64 = 200;
@@ -39,6 +40,7 @@ impl Cluster {
     /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
         (self.in_sync.is_whole, self.has_live_data) = (Some(false), false);
+        self.loaded_position = self.replication.position;
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
@@ -51,15 +53,16 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// The same if there are none, or if they are of an earlier config epoch. Their offset may then count another history.
-    pub fn early_data_loaded(&mut self, now: u64) {
-        self.nodes[self.me].has_early_data = true;
+    /// The same if the announced offsets cannot rank them, so that every replica is asked: there are none, they are of an
+    /// earlier config epoch, or they are the snapshot of a group.
+    pub fn unranked_data_loaded(&mut self, now: u64) {
+        self.nodes[self.me].has_unranked_data = true;
         self.snapshot_loaded(0, now);
     }
 
-    /// The config epoch for a snapshot. Saving early data again must not make them pass for recent.
+    /// The config epoch for a snapshot. Saving unranked data again must not make them pass for recent.
     pub fn epoch_of_data(&self) -> u64 {
-        if self.myself().has_early_data { 0 } else { self.myself().config_epoch }
+        if self.myself().has_unranked_data { 0 } else { self.myself().config_epoch }
     }
 
     /// Called at a start, when a current append-only file was loaded. It `is_synced` if each write was on disk before it
@@ -95,7 +98,7 @@ impl Cluster {
         if self.myself().serves_slots() && self.awaits_replica(&mut restart, now) {
             self.restart = Some(restart);
         } else {
-            self.nodes[self.me].has_early_data = false;
+            self.nodes[self.me].has_unranked_data = false;
             self.todo.update_state = true;
         }
     }
@@ -217,16 +220,27 @@ impl Cluster {
     }
 
     /// Whether a restarted `master` is right to take the data of this replica for newer.
-    fn has_newer_data_than(&self, master: &Node) -> bool {
+    fn has_newer_data_than(&self, master: &Node, request: &Heartbeat) -> bool {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
         // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
-        let is_ahead =
-            self.has_live_data && master.has_early_data && self.replication.data_offset > master.offset;
-        self.replication.offset > 0 && (has_followed || is_ahead)
+        let may_be_newer = has_followed || self.has_live_data && master.has_unranked_data;
+        let is_behind = request.extensions.iter().any(
+            |extension| matches!(extension, Extension::Loaded(at) if self.replication.position.is_behind(*at)),
+        );
+        if may_be_newer && is_behind {
+            probe::mark(Mark::ReplicaIsBehindSnapshot);
+        }
+        self.replication.offset > 0 && may_be_newer && !is_behind
     }
 
     /// Handles the request of `master`, which has restarted with older data.
-    pub(crate) fn master_is_stale(&mut self, master: NodeIndex, has_no_aof: bool, now: u64) {
+    pub(crate) fn master_is_stale(
+        &mut self,
+        master: NodeIndex,
+        has_no_aof: bool,
+        request: &Heartbeat,
+        now: u64,
+    ) {
         // With the link up, either the request is outdated, or the loss of the link will be noticed before the next.
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
@@ -234,7 +248,7 @@ impl Cluster {
         // In a group, only a process without data has the offset 0.
         let is_only_copy =
             self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
-        let has_data = self.has_newer_data_than(&self.nodes[master]) || is_only_copy;
+        let has_data = self.has_newer_data_than(&self.nodes[master], request) || is_only_copy;
         let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
         if is_better && !self.is_excluded(self.me, master) {

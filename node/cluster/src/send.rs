@@ -26,7 +26,7 @@ impl Cluster {
             if self.config.tls_cluster { (ports.tls, ports.tcp) } else { (ports.tcp, ports.tls) };
         let paused = if myself.is_master() && self.manual.paused { message_flag::PAUSED } else { 0 };
         let hides_offset = u8::from(self.replication.hides_offset) * message_flag::HIDES_OFFSET;
-        let early_data = u8::from(myself.has_early_data) * message_flag::EARLY_DATA;
+        let unranked_data = u8::from(myself.has_unranked_data) * message_flag::UNRANKED_DATA;
         Header {
             port,
             current_epoch: self.current_epoch,
@@ -40,7 +40,7 @@ impl Cluster {
             bus_port: ports.bus,
             flags: myself.flags,
             state_fail: !self.is_ok(),
-            message_flags: message_flags | paused | hides_offset | early_data,
+            message_flags: message_flags | paused | hides_offset | unranked_data,
             process: self.process,
             plan: self.announced_plan(),
             // A node that stands for Redis in the simulator has doubts all the same, so it must not hide them.

@@ -26,6 +26,7 @@ use crate::manual_failover::ManualFailover;
 use crate::node::{Address, Flags, Node, NodeIndex};
 use crate::nodes::Nodes;
 use crate::placement::RoleBalance;
+use crate::position::Position;
 use crate::publish::ProcessId;
 use crate::random::Random;
 use crate::restart::Restart;
@@ -55,8 +56,8 @@ pub struct Replication {
     pub left_behind: bool,
     /// For a replica: its offset is 0 only to keep clients away while it loads a snapshot. It still has its old data.
     pub hides_offset: bool,
-    /// The offset of the data, also if `offset` is lower because they have diverged from those of the master.
-    pub data_offset: i64,
+    /// That of the data, also if `offset` is lower because they have diverged from those of the master.
+    pub position: Position,
 }
 
 /// Work deferred to the end of the current event.
@@ -119,6 +120,8 @@ pub struct Cluster {
     pub(crate) had_data_at: u64,
     /// It has served or replicated the data of its shard in this run.
     pub(crate) has_live_data: bool,
+    /// That of the snapshot with which it has started.
+    pub(crate) loaded_position: Position,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,
     /// Set while the process is ending.
@@ -200,6 +203,7 @@ impl Cluster {
             was_absent: true,
             had_data_at: 0,
             has_live_data: false,
+            loaded_position: Position::default(),
             promoted_at: 0,
             restart: None,
             formation: Formation::default(),

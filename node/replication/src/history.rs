@@ -3,6 +3,9 @@
 //! A replication stream has a random replication ID. The ID and an offset together identify the data of a node. A
 //! promoted replica continues the stream with a new ID. It keeps the old master's ID as its second ID, with the offset
 //! up to which it is valid, so that the other replicas can follow it without a full synchronisation.
+//!
+//! Offsets of different streams cannot be compared. So our IDs end with a *generation*, which grows with each promotion and
+//! whenever the offsets start over. As a part of the ID, it reaches every replica and snapshot, even through Redis and Valkey.
 
 use std::fmt;
 
@@ -10,6 +13,10 @@ use crate::backlog::Backlog;
 
 /// The length of a replication ID in characters.
 pub const ID_LEN: usize = 40;
+
+/// Precedes the generation. The IDs of other servers are all random.
+const GENERATION_MARK: &str = "00e00e00";
+const GENERATION_DIGITS: usize = 12;
 
 /// A replication ID.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,6 +27,20 @@ impl Id {
     pub fn from_random(bytes: [u8; ID_LEN / 2]) -> Id {
         let digit = |nibble: u8| if nibble < 10 { b'0' + nibble } else { b'a' + nibble - 10 };
         Id(std::array::from_fn(|i| digit(bytes[i / 2] >> (4 * (1 - i % 2)) & 15)))
+    }
+
+    /// The same ID with this `generation` in its second half.
+    pub fn with_generation(mut self, generation: u64) -> Id {
+        let generation = generation.min((1 << (4 * GENERATION_DIGITS)) - 1);
+        let end = format!("{GENERATION_MARK}{generation:0GENERATION_DIGITS$x}");
+        self.0[ID_LEN / 2..].copy_from_slice(end.as_bytes());
+        self
+    }
+
+    /// Its generation; 0 if it has none.
+    pub fn generation(&self) -> u64 {
+        let digits = self.0[ID_LEN / 2..].strip_prefix(GENERATION_MARK.as_bytes());
+        digits.and_then(|digits| u64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()).unwrap_or(0)
     }
 
     /// Parses a replication ID. Any visible ASCII characters are allowed, because masters may choose their IDs freely;
@@ -130,6 +151,16 @@ mod tests {
         assert_eq!(id(0xa1).as_str(), "a1".repeat(20));
         assert_eq!(Id::parse(id(3).as_str().as_bytes()), Some(id(3)));
         assert_eq!(Id::parse(b"short"), None);
+    }
+
+    #[test]
+    fn generations() {
+        assert_eq!(id(0xa1).generation(), 0);
+        for (given, kept) in [(0, 0), (1_800_000_000_000, 1_800_000_000_000), (u64::MAX, (1 << 48) - 1)] {
+            let id = id(0xa1).with_generation(given);
+            assert_eq!(id.generation(), kept);
+            assert!(id.bytes().iter().all(u8::is_ascii_hexdigit));
+        }
     }
 
     #[test]

@@ -341,17 +341,17 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
             core.loading.end()
         }
         let (facts, now) = (core.replication.facts(), core.env.bus_now());
-        let is_early =
+        let is_unranked =
             loaded == storage::Loaded::OfEarlierEpoch || facts.offset == 0 && core.data.keys().are_empty();
         core.cluster.set_replication(facts);
         match () {
             // A current AOF may hold writes that no replica has got.
             () if is_current => core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now),
             () if imports => {}
-            () if is_early => core.cluster.early_data_loaded(now),
+            () if is_unranked => core.cluster.unranked_data_loaded(now),
             () => core.cluster.snapshot_loaded(facts.offset, now),
         }
-        core.shared.group.note_load(is_current, is_early && !imports);
+        core.shared.group.note_load(is_current);
         core.settle_loaded_aof();
         storage::reconcile_slots(core);
         if core.cluster.myself().is_master() && !core.cluster.offered_slots().is_empty() {

@@ -266,3 +266,23 @@ fn the_winner_of_a_forced_failover_gives_way_unless_it_has_saved_since() {
         master.expect("GET a", value);
     }
 }
+
+#[test]
+fn a_replica_that_was_cut_off_replaces_no_newer_snapshot() {
+    let [mut master, replica] = ["--bootstrap yes", LAYOUT]
+        .map(|layout| Member::start(2, &format!("{layout} --synchronous-replication no")));
+    master.expect("GROUP CREATE", "+OK");
+    master.add(&replica);
+    replica.await_info(&["group_voters:2", "group_state:ok"]);
+    master.expect(&format!("SET a {};WAIT 1 0", "old".repeat(1000)), ":1");
+    replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+    master.expect("CLIENT KILL TYPE replica", ":1");
+    // The second snapshot has a lower offset than the replica.
+    for value in ["new", "newer"] {
+        master.expect(&format!("SET a {value};SAVE"), "+OK");
+        master.process.kill();
+        master.process.restart(&[]).unwrap();
+        master.await_info(&["group_state:ok"]);
+        master.expect("GET a", value);
+    }
+}

@@ -163,3 +163,23 @@ fn a_replica_that_has_stopped_takes_over_only_on_order() {
     assert_eq!(ask(replica, "CLUSTER FAILOVER FORCE"), "OK");
     wait_until("it has taken over", || is_master(replica));
 }
+
+#[test]
+fn a_new_config_epoch_lets_no_replica_replace_a_newer_snapshot() {
+    let (mut master, replica) = pair();
+    let mut client = Client::connect(master.port);
+    client.line("SET a old");
+    assert_eq!(client.line("WAIT 1 0"), Value::Integer(1));
+    assert_eq!(ask(replica.port, "CONFIG SET masteruser nobody masterauth wrong"), "OK");
+    assert_eq!(client.line("CLIENT KILL TYPE replica"), Value::Integer(1));
+    client.line("SET a new");
+    assert_eq!(client.line("SAVE").text(), "OK");
+    let other = ringmaster(1, &[]);
+    assert_eq!(ask(other.port, "CLUSTER SET-CONFIG-EPOCH 50"), "OK");
+    client.line(&format!("CLUSTER MEET 127.0.0.1 {}", other.port));
+    wait_until("it takes a new epoch", || client.line("CLUSTER BUMPEPOCH").text() == "BUMPED 51");
+    assert_eq!(client.line("CLUSTER SAVECONFIG").text(), "OK");
+    master.kill();
+    master.restart(&[]).expect("it starts");
+    assert_eq!(Client::connect_when_ok(master.port).line("GET a").text(), "new");
+}

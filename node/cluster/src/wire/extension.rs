@@ -12,6 +12,7 @@ use base::{NODE_ID_LEN, NodeId};
 
 use super::WireError;
 use crate::announced::accepted_text;
+use crate::position::Position;
 
 const HOSTNAME: u16 = 0;
 const HUMAN_NAME: u16 = 1;
@@ -22,6 +23,8 @@ const CLIENT_IPV6: u16 = 5;
 const CLIENT_PORT: u16 = 6;
 const CLIENT_TLS_PORT: u16 = 7;
 const ZONE: u16 = 8;
+/// Far from the numbers that Redis and Valkey may take next.
+const LOADED: u16 = 0x7000;
 const HEADER: usize = 8;
 
 /// A ping extension.
@@ -47,6 +50,8 @@ pub enum Extension<'a> {
     Zone(&'a str),
     /// The password with which Redis nodes log in to each other (Redis 8). It has the form of a node ID.
     Secret(NodeId),
+    /// The position of the snapshot with which the sender has restarted. Only to Ringmaster.
+    Loaded(Position),
     /// An unknown type and its data.
     Unknown(u16, &'a [u8]),
 }
@@ -70,6 +75,7 @@ impl<'a> Extension<'a> {
     fn known(kind: u16, data: &'a [u8]) -> Option<Extension<'a>> {
         let string = || Some(accepted_text(&data[..data.iter().position(|b| *b == 0)?]));
         let port = || Some(u16::from_be_bytes(data.get(..2)?.try_into().ok()?));
+        let number = |at: usize| Some(u64::from_be_bytes(*data.get(at..)?.first_chunk()?));
         let id = || NodeId::from_bytes(data.get(..NODE_ID_LEN)?).ok();
         Some(match kind {
             HOSTNAME => Extension::Hostname(string()?),
@@ -85,6 +91,7 @@ impl<'a> Extension<'a> {
                 let remaining_s: [u8; 8] = data.get(NODE_ID_LEN..)?.try_into().ok()?;
                 Extension::Forgotten(id()?, u64::from_be_bytes(remaining_s))
             }
+            LOADED => Extension::Loaded(Position { generation: number(0)?, offset: number(8)? }),
             _ => return None,
         })
     }
@@ -120,6 +127,12 @@ impl<'a> Extension<'a> {
                 out.extend_from_slice(secret.as_bytes());
                 CLIENT_IPV4
             }
+            Extension::Loaded(position) => {
+                out.extend_from_slice(
+                    [position.generation, position.offset].map(u64::to_be_bytes).as_flattened(),
+                );
+                LOADED
+            }
             Extension::Unknown(kind, data) => {
                 out.extend_from_slice(data);
                 *kind
@@ -150,6 +163,7 @@ mod tests {
             (SHARD_ID, &secret[..8]),
             (SHARD_ID, &secret),
             (FORGOTTEN, &secret[..24]),
+            (LOADED, &secret[..8]),
         ];
         for (kind, data) in ids {
             let mut bytes = Vec::new();

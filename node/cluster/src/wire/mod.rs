@@ -90,8 +90,8 @@ pub mod message_flag {
     pub const EXTENSIONS: u8 = 4;
     /// Only from Ringmaster, whose own byte is full: see [`crate::Replication::hides_offset`].
     pub const HIDES_OFFSET: u8 = 128;
-    /// Likewise: the sender has restarted without data, or with a snapshot of an earlier config epoch.
-    pub const EARLY_DATA: u8 = 64;
+    /// Likewise: see [`crate::Cluster::unranked_data_loaded`].
+    pub const UNRANKED_DATA: u8 = 64;
 }
 
 /// Flags in a byte that Redis and Valkey leave unused.

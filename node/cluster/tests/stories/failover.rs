@@ -165,7 +165,7 @@ fn a_successor_that_restarts_empty_gives_way_to_a_node_that_has_not_connected_ye
         net.kill(lost);
         net.offsets.insert(3, 0);
         net.advance(200);
-        net.with(3, |node, now| node.early_data_loaded(now));
+        net.with(3, |node, now| node.unranked_data_loaded(now));
         until(&mut net, "the return of the data", 10_000, |net| net.nodes[survivor].myself().is_master());
     }
 }
@@ -181,14 +181,14 @@ fn a_successor_that_restarts_empty_gives_way_to_a_master_that_saw_the_cluster_do
     until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
     net.offsets.insert(3, 0);
     net.advance(200);
-    net.with(3, |node, now| node.early_data_loaded(now));
+    net.with(3, |node, now| node.unranked_data_loaded(now));
     until(&mut net, "the return of the data", 10_000, |net| net.nodes[0].myself().is_master());
 }
 
 #[test]
 fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successor() {
     // An outdated AOF has no offset.
-    for (saved, is_early, winner) in [(90, true, 0), (110, true, 3), (90, false, 3), (0, false, 3)] {
+    for (saved, is_unranked, winner) in [(90, true, 0), (110, true, 3), (90, false, 3), (0, false, 3)] {
         let mut net = Net::cluster(3, 3);
         net.offsets.extend([(0, 100), (3, saved)]);
         net.unlinked.insert(0);
@@ -196,12 +196,28 @@ fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successo
         net.ok(3, "failover force");
         until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
         net.advance(200);
-        net.with(
-            3,
-            |node, now| if is_early { node.early_data_loaded(now) } else { node.snapshot_loaded(saved, now) },
-        );
+        net.with(3, |node, now| {
+            if is_unranked { node.unranked_data_loaded(now) } else { node.snapshot_loaded(saved, now) }
+        });
         until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
-        assert!(net.nodes[winner].myself().is_master(), "{saved} {is_early}");
+        assert!(net.nodes[winner].myself().is_master(), "{saved} {is_unranked}");
+    }
+}
+
+#[test]
+fn the_generation_ranks_a_snapshot_before_its_offset_does() {
+    // The snapshot has the generation 5 and the offset 100.
+    for (generation, offset, winner) in
+        [(4, 900, 0), (5, 99, 0), (5, 101, 3), (6, 2, 3), (0, 99, 0), (0, 101, 3)]
+    {
+        let mut net = Net::cluster(3, 3);
+        net.offsets.extend([(0, 100), (3, offset)]);
+        net.generations.extend([(0, 5), (3, generation)]);
+        net.left_behind.insert(3);
+        net.advance(3000);
+        net.with(0, |node, now| node.unranked_data_loaded(now));
+        until(&mut net, "the decision", 10_000, |net| !net.nodes[0].may_be_stale());
+        assert!(net.nodes[winner].myself().is_master(), "{generation} {offset}");
     }
 }
 

@@ -42,6 +42,8 @@ pub struct Net {
     pub mute: BTreeSet<usize>,
     /// Replication offsets by node.
     pub offsets: BTreeMap<usize, i64>,
+    /// The generations of their replication IDs.
+    pub generations: BTreeMap<usize, u64>,
     /// Replicas that wait for a full synchronization.
     pub left_behind: BTreeSet<usize>,
     /// Replicas that are loading a snapshot.
@@ -86,6 +88,7 @@ impl Net {
             silent: BTreeSet::new(),
             mute: BTreeSet::new(),
             offsets: BTreeMap::new(),
+            generations: BTreeMap::new(),
             left_behind: BTreeSet::new(),
             loading: BTreeSet::new(),
             unlinked: BTreeSet::new(),
@@ -154,14 +157,17 @@ impl Net {
     fn replication(&self, i: usize) -> Replication {
         let (offset, left_behind) =
             (self.offsets.get(&i).copied().unwrap_or(1), self.left_behind.contains(&i));
+        let position = cluster::Position {
+            generation: self.generations.get(&i).copied().unwrap_or(0),
+            offset: offset as u64,
+        };
         if self.unlinked.contains(&i) {
-            return Replication { offset, data_offset: offset, left_behind, ..Replication::default() };
+            return Replication { offset, position, left_behind, ..Replication::default() };
         }
         let hides_offset = self.loading.contains(&i);
-        let (offset, data_offset) = (if hides_offset { 0 } else { offset }, offset);
         Replication {
-            offset,
-            data_offset,
+            offset: if hides_offset { 0 } else { offset },
+            position,
             master_last_seen: self.now,
             link_up: !left_behind,
             left_behind,

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
-use cluster::{Cluster, Contribution, Effect};
+use cluster::{Cluster, Contribution, Effect, Position};
 use runtime::executor;
 
 use crate::cluster_node;
@@ -72,8 +72,11 @@ fn announce_data(core: &mut Core, has_data: bool) {
     let facts = shared.replication.with(|shared| member.facts(shared, config));
     member.cluster.set_replication(facts);
     match is_witness || shared.group.lacks_log.load(SeqCst) {
-        true if has_data && !shared.group.has_recent_data.load(SeqCst) => {
-            member.cluster.early_data_loaded(now)
+        // The announced offset does not go on from that of a snapshot.
+        true if has_data
+            && shared.replication.with(|shared| shared.data_position()) != Position::default() =>
+        {
+            member.cluster.unranked_data_loaded(now)
         }
         true => member.cluster.snapshot_loaded(facts.offset, now),
         false => member.cluster.log_loaded(settings::syncs_every_write(config), now),

@@ -85,8 +85,6 @@ pub struct SharedGroup {
     report: Mutex<Vec<(String, String)>>,
     /// Some core has started without a current AOF.
     lacks_log: AtomicBool,
-    /// Some core has loaded data that may be from after the last promotion.
-    has_recent_data: AtomicBool,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -118,9 +116,8 @@ impl SharedGroup {
             .collect()
     }
 
-    /// Notes whether a core has loaded an AOF that `is_current`, and whether its data `is_early` for a master.
-    pub fn note_load(&self, is_current: bool, is_early: bool) {
-        self.has_recent_data.fetch_or(!is_early, SeqCst);
+    /// Notes whether a core has loaded an AOF that `is_current`.
+    pub fn note_load(&self, is_current: bool) {
         self.lacks_log.fetch_or(!is_current, SeqCst);
     }
 }

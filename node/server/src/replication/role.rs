@@ -9,11 +9,11 @@ use runtime::log::notice;
 use crate::client::Clients;
 use crate::core::Core;
 use crate::process::env::Env;
+use crate::replication::Replication;
 use crate::replication::core_link::reconnect;
 use crate::replication::process::Source;
 use crate::replication::upstream::{Lineage, Upstream};
 use crate::replication::waits::answer_all_waits;
-use crate::replication::{Replication, random_id};
 use crate::route::READ_ONLY;
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
@@ -110,7 +110,8 @@ impl Replication {
     pub fn restore_position(&mut self, id: Id, offset: u64, cluster: &Cluster, now_ms: u64) {
         self.stream.restart(History::new(id), offset);
         if !cluster.myself().is_replica() {
-            self.stream.history.promote(random_id(), offset);
+            // With a new generation, these data would pass for newer than those of its replicas.
+            self.stream.history.promote(self.stream.id_of_same_generation(), offset);
             self.stream.count_idle_from(now_ms);
         }
     }
@@ -121,7 +122,7 @@ impl Replication {
         let offset = upstream.map_or(self.offset(), |upstream| upstream.announced_offset(self.offset()));
         cluster::Replication {
             offset: offset as i64,
-            data_offset: self.offset() as i64,
+            position: self.stream.position(),
             master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
             link_up: upstream.is_some_and(Upstream::is_up),
             left_behind: upstream.is_some_and(|upstream| upstream.left_behind),

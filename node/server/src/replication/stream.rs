@@ -1,9 +1,10 @@
 //! A replication stream: its offset, its replication IDs, the backlog that keeps its most recent part, and its readers.
 
+use cluster::Position;
 use replication::{Backlog, History, Id};
 use resp::Segment;
-use runtime::allocator;
 use runtime::log::{notice, routine, warning};
+use runtime::{allocator, clock};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
@@ -32,6 +33,8 @@ pub struct Stream {
     scope: Scope,
     /// Its replication IDs.
     pub(super) history: History,
+    /// The greatest generation of its earlier IDs. A snapshot on disk may still have it.
+    past_generation: u64,
     /// Its most recent part. `None` until replication begins, and after `repl-backlog-ttl`.
     pub(super) backlog: Option<Backlog>,
     /// The offset while there is no backlog.
@@ -52,6 +55,7 @@ impl Stream {
         Stream {
             scope,
             history: History::new(random_id()),
+            past_generation: 0,
             backlog: None,
             offset: 0,
             db: 0,
@@ -65,6 +69,27 @@ impl Stream {
     /// The replication offset: bytes written as master, or applied as replica.
     pub fn offset(&self) -> u64 {
         self.backlog.as_ref().map_or(self.offset, Backlog::end)
+    }
+
+    /// How recent its data are.
+    pub(super) fn position(&self) -> Position {
+        Position { generation: self.history.id.generation(), offset: self.offset() }
+    }
+
+    /// Notes that later generations must be greater than this one.
+    pub(super) fn note_generation(&mut self, generation: u64) {
+        self.past_generation = self.past_generation.max(generation);
+    }
+
+    /// Another ID under which the offsets go on.
+    pub(super) fn id_of_same_generation(&self) -> Id {
+        random_id().with_generation(self.history.id.generation())
+    }
+
+    /// The time stands in for the generations that a restart has forgotten.
+    fn id_of_next_generation(&self) -> Id {
+        let known = self.past_generation.max(self.history.id.generation());
+        random_id().with_generation(clock::unix_ms().max(known.saturating_add(1)))
     }
 
     /// Any core may free what another has added to the backlog of the process, so its memory belongs to none of them.
@@ -120,6 +145,7 @@ impl Stream {
 
     /// Restarts the stream at `offset` with an empty backlog.
     pub(super) fn restart(&mut self, history: History, offset: u64) {
+        self.note_generation(self.history.id.generation());
         self.history = history;
         self.change_backlog(|backlog| *backlog = Some(Backlog::new(offset)));
     }
@@ -127,7 +153,9 @@ impl Stream {
     /// Creates the backlog if there is none. What was written before is not in it, so a new history begins.
     pub(super) fn ensure_backlog(&mut self) {
         if self.backlog.is_none() {
-            self.restart(History::new(random_id()), self.offset);
+            let is_first = self.history.id.generation() == 0;
+            let id = if is_first { self.id_of_next_generation() } else { self.id_of_same_generation() };
+            self.restart(History::new(id), self.offset);
             let (id, second) = (self.history.id, self.second_id());
             routine!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
         }
@@ -159,12 +187,12 @@ impl Stream {
 
     /// Starts a new history, so that no node can resume the old one with these data.
     pub(super) fn change_id(&mut self) {
-        self.history = History::new(random_id());
+        self.history = History::new(self.id_of_same_generation());
     }
 
     /// Continues under a new replication ID, because its reader has become the master.
     pub(super) fn promote(&mut self, now_ms: u64) {
-        self.history.promote(random_id(), self.offset());
+        self.history.promote(self.id_of_next_generation(), self.offset());
         if let History { id, second: Some((old, last)) } = &self.history {
             notice!(
                 "Setting secondary replication ID to {old}, valid up to offset: {last}. New replication ID is {id}"
@@ -179,6 +207,7 @@ impl Stream {
         let (offset, new_id) = (self.offset(), id.filter(|id| *id != self.history.id));
         if let Some(id) = new_id {
             routine!("Primary replication ID changed to {id}");
+            self.note_generation(self.history.id.generation());
             self.history.promote(id, offset);
         }
         self.change_backlog(|backlog| _ = backlog.get_or_insert_with(|| Backlog::new(offset)));

@@ -79,6 +79,9 @@ async fn load_rdb_file(core: &RefCell<Core>) -> Loaded {
     let is_inexact = file.staged().is_inexact();
     let is_earlier =
         file.staged().config_epoch().is_some_and(|epoch| epoch < core.cluster.myself().config_epoch);
+    if let Some(position) = file.staged().group_position() {
+        core.shared.replication.with(|shared| shared.note_loaded(position));
+    }
     file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
     restore_loaded_position(core, db, position);
     if is_inexact {

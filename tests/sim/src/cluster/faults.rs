@@ -71,6 +71,7 @@ impl World {
                         if self.random.one_in(2) {
                             // It has no log, only an older snapshot.
                             self.nodes[i].offset /= 2;
+                            self.nodes[i].report_replication();
                             let offset = self.nodes[i].offset;
                             self.with(i, |brain, now| brain.snapshot_loaded(offset, now));
                         }

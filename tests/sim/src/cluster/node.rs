@@ -131,7 +131,7 @@ impl SimNode {
     pub fn report_replication(&mut self) {
         let replication = Replication {
             offset: self.offset,
-            data_offset: self.offset,
+            position: cluster::Position { generation: 0, offset: self.offset as u64 },
             master_last_seen: self.master_last_seen,
             link_up: self.following.is_some() && self.in_step,
             left_behind: false,

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use aof::{Digest, StreamPoint};
+use cluster::Position;
 use replication::Id;
 
 use crate::process::random_u64;
@@ -15,11 +16,13 @@ pub(super) struct Points {
     pub(super) digest: Digest,
     /// The point from which the process has started as a master.
     start: Option<StreamPoint>,
+    /// That of the RDB files which a member of a group has loaded. Nobody can resume from it.
+    loaded: Position,
 }
 
 impl Points {
     pub(super) fn new(cores: usize) -> Points {
-        Points { series: None, digest: Digest::new(cores), start: None }
+        Points { series: None, digest: Digest::new(cores), start: None, loaded: Position::default() }
     }
 
     /// Notes that the keys were replaced.
@@ -43,6 +46,18 @@ impl Shared {
         self.points.series.take_if(|(_, of_series)| *of_series != id);
         let (series, _) = *self.points.series.get_or_insert_with(|| (random_u64() | 1, id));
         Some(StreamPoint { series, id: id.bytes(), offset, db: self.db().into(), digest: self.points.digest })
+    }
+
+    /// Notes the position in the RDB file of a core. A save keeps the older files of cores without changes.
+    pub fn note_loaded(&mut self, position: Position) {
+        self.points.loaded = self.points.loaded.max(position);
+        self.stream.note_generation(position.generation);
+    }
+
+    /// How recent the keys are.
+    pub fn data_position(&self) -> Position {
+        let position = self.stream.position();
+        if position.generation == 0 && self.stream.backlog.is_none() { self.points.loaded } else { position }
     }
 
     /// Notes that what was just appended is one change of `core`.

@@ -22,13 +22,12 @@ use runtime::executor;
 use runtime::log::notice;
 
 use crate::core::Core;
-use crate::group::Role;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::mesh::sized_message::Parcel;
 use crate::migration;
 use crate::process::env::Env;
 use crate::process::folders;
-use crate::storage::load_options::CONFIG_EPOCH;
+use crate::storage::load_options::{CONFIG_EPOCH, GROUP_POSITION};
 use crate::storage::rdb::commit::{Commits, Part, Plan, SaveOutcome};
 use crate::storage::rdb::files::{self, WriteError, temporary_name};
 use crate::storage::rdb::ownership::{Claim, claim_of, has_keys_in, resolve_claims};
@@ -229,9 +228,11 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     core.saves.unschedule();
     let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
-    // A promotion in a group leaves the epochs of the cores as they are.
-    let epoch = if matches!(core.group.role(), Role::Replica(_)) { 0 } else { core.cluster.epoch_of_data() };
-    aux.push((CONFIG_EPOCH, epoch.to_string().into_bytes()));
+    aux.push((CONFIG_EPOCH, core.cluster.epoch_of_data().to_string().into_bytes()));
+    if core.env.config().is_replicated() {
+        let position = core.shared.replication.with(|shared| shared.data_position());
+        aux.push((GROUP_POSITION, position.to_string().into_bytes()));
+    }
     let omits_keys =
         claim.arriving.iter().chain(claim.taken.iter()).any(|slot| has_keys_in(&core.data, slot));
     // DEBUG RELOAD saves within a transaction, whose writes are not in the stream yet.
