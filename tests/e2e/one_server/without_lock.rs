@@ -112,6 +112,10 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
         ("LMOVE b c LEFT LEFT", "x"),
         (&format!("EVALSHA {sha} 2 a d"), ":2"),
         (&format!("EVALSHA {sha} 2 {{d}}1 {{d}}2"), ":2"),
+        (
+            "EVAL \"redis.call('PING') return redis.call('ECHO', redis.call('EXISTS', assert(KEYS[1]), KEYS[2]))\" 2 a d",
+            "2",
+        ),
         ("FCALL sum 3 a d {b}n", ":3"),
         ("EVAL \"return #redis.call('TIME')\" 0", ":2"),
         (

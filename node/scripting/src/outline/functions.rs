@@ -59,6 +59,8 @@ impl<'a> Reader<'_, 'a> {
             (Value::Inspect | Value::Tostring, [Value::Table(..), others @ ..] | others) => {
                 return self.escape_all(others);
             }
+            (Value::Assert, [value @ Value::Plain(_)]) => return Some(*value),
+            (Value::Assert, _) => return self.further_arguments(values, 0),
             (Value::Insert, [table, value]) => self.append(*table, *value)?,
             (Value::Remove, [Value::Table(table, site), ..])
                 if !matches!(table, Table::Argv | Table::List(_)) =>

@@ -9,6 +9,11 @@ impl<'a> Reader<'_, 'a> {
     /// Expressions with commas between them.
     pub(super) fn expressions(&mut self) -> Option<Vec<Value<'a>>> {
         let mut values = self.list(Self::expression)?;
+        for value in values.iter_mut().rev().skip(1) {
+            if let Value::Several(list) = *value {
+                *value = Value::at(&self.lists[list], 0)?;
+            }
+        }
         if let Some(&Value::Several(list)) = values.last() {
             self.fuel = self.fuel.checked_sub(self.lists[list].len())?;
             values.pop();

@@ -433,6 +433,7 @@ impl<'a> Reader<'_, 'a> {
             "next" => Value::Next,
             "type" | "tonumber" => Value::Inspect,
             "tostring" => Value::Tostring,
+            "assert" => Value::Assert,
             "cjson" => Value::JsonLibrary,
             "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,

@@ -25,6 +25,8 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        ("local a, b = assert(KEYS[1], 'no key'), assert(KEYS[2]) redis.call('del', a, b)", "del K K"),
+        ("redis.call('del', assert(KEYS[1], 'no key'))", "del K no key"),
         ("for _, k in next, KEYS do redis.call('ttl', k) end", "ttl K"),
         ("local k = tostring(KEYS[2]) redis.call('set', k, tonumber(ARGV[1]))", "set K2? ?"),
         ("if not KEYS or KEYS == nil then error(cjson.encode(KEYS)) end redis.call('ttl', KEYS[1])", "ttl K"),
@@ -92,6 +94,7 @@ fn what_only_looks_like_a_key_is_none() {
     for code in [
         "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', KEYS[2] or 'x')",
+        "local _, key = assert(KEYS[1], 'x') redis.call('get', key)",
         "redis.call('get', tostring(ARGV[1] and KEYS[1]))",
         "redis.call('get', tostring(KEYS[#ARGV]))",
         "redis.call('get', tostring(KEYS[ARGV[1] and 1]))",
@@ -138,6 +141,7 @@ fn a_table_that_may_have_changed_has_no_keys() {
         "local k = KEYS k[1] = 'x'",
         "local t = {} t[1], KEYS[1] = 1, 'x'",
         "(KEYS)[1] = 'x'",
+        "assert(KEYS)[1] = 'x'",
         "table.insert(KEYS, 1, 'x')",
         "table.remove(KEYS) KEYS[1] = 'x'",
         "KEYS[1] = 'x' table.remove(KEYS)",

@@ -38,6 +38,7 @@ pub(super) enum Value<'a> {
     Next,
     Unpack,
     Tostring,
+    Assert,
     JsonLibrary,
     Pcall,
     TableLibrary,

@@ -180,7 +180,7 @@ impl Summary {
 fn stays_with_its_keys(command: CommandRef) -> bool {
     match command.run {
         Run::Data(_) => !command.keys.is_empty(),
-        run => matches!(run, Run::Server(ServerCommand::Time)),
+        run => matches!(run, Run::Server(ServerCommand::Time | ServerCommand::Echo | ServerCommand::Ping)),
     }
 }
 
