@@ -353,6 +353,8 @@ marks! {
     UnlinkedReplicaTakesOver,
     /// A replica declines to replace a restarted master, whose snapshot is newer.
     ReplicaIsBehindSnapshot,
+    /// A replica wins an election for which neither its master nor an operator has asked.
+    FailedMasterIsReplaced,
     /// WAIT tells a client that a full synchronization may have replaced its writes.
     WaitReportsLoss,
     /// A full synchronization begins on a replica that may have writes which its master lacks.

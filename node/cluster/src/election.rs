@@ -164,6 +164,9 @@ impl Cluster {
         self.ask_missing_witnesses();
         let is_won = |b: &&Ballot| self.has_majority(b) && b.epoch > self.nodes[master].config_epoch;
         if let Some(epoch) = self.election.ballots.iter().rfind(is_won).map(|ballot| ballot.epoch) {
+            if !manual {
+                probe::mark(Mark::FailedMasterIsReplaced);
+            }
             self.win(epoch, now);
         } else if (now >= self.election.due || self.needs_other_voters()) && (manual || !self.gives_way()) {
             self.ask_for_votes(master, manual, now);

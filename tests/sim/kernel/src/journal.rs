@@ -121,3 +121,8 @@ pub fn count(name: &'static str) {
         })
     });
 }
+
+/// Whether the run has counted this event.
+pub fn has_counted(name: &str) -> bool {
+    in_mode(Mode::Kernel, || with(|k| k.journal.outcome.counts.contains_key(name)))
+}

@@ -35,7 +35,7 @@ mod tasks;
 
 pub use disk::DiskFaults;
 pub use host::{Host, Link};
-pub use journal::{Entry, Failure, Kind, Outcome, count, detail, note};
+pub use journal::{Entry, Failure, Kind, Outcome, count, detail, has_counted, note};
 pub use memory::Allocator;
 pub use net::Stream;
 pub use process::{Exit, Process, Signal};

@@ -215,6 +215,10 @@ impl Setup {
         self.has_witness && machine + 1 == self.machines
     }
 
+    pub fn members_with_data(&self) -> impl Iterator<Item = usize> {
+        (0..self.machines).filter(|machine| !self.is_witness(*machine))
+    }
+
     /// Whether the processes seem to waste memory, so that they defragment again and again.
     pub fn wastes_memory(&self) -> bool {
         self.seed.is_multiple_of(4)

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use crate::server::books::Stamp;
 use crate::server::checks::{CURRENT, ONCE, STRICT, WHOLE, WRITES_STAY, require, require_or};
 use crate::server::connection::{Command, Value};
 use crate::server::dice::Dice;
@@ -21,18 +22,19 @@ const SCRIPT: &str = "local replies = {} for i = 2, #ARGV, 3 do \
 pub struct Transaction {
     /// Distinct keys, each with whether it is written.
     uses: Vec<(usize, bool)>,
-    /// The tick at which it was sent.
-    sent: u64,
+    pub sent: Stamp,
+    /// It has written, and WAIT has then counted all replicas.
+    pub is_on_all_members: bool,
     /// The tick and the content of the reply.
     pub reply: Option<(u64, Value)>,
 }
 
 impl Transaction {
-    pub fn draw(dice: &mut Dice, write_percent: usize, sent: u64) -> Transaction {
+    pub fn draw(dice: &mut Dice, write_percent: usize, sent: Stamp) -> Transaction {
         let mut keys = Vec::from_iter(0..KEYS);
         let uses = (0..dice.between(1, 4))
             .map(|_| (keys.swap_remove(dice.below(keys.len())), dice.chance(write_percent)));
-        Transaction { uses: uses.collect(), sent, reply: None }
+        Transaction { uses: uses.collect(), sent, is_on_all_members: false, reply: None }
     }
 
     /// Its commands, of which the last has the reply. With a time to `compute`, it is a script.
@@ -56,6 +58,10 @@ impl Transaction {
         }
     }
 
+    pub fn writes(&self) -> bool {
+        self.uses.iter().any(|(_, writes)| *writes)
+    }
+
     /// The result of each use, if it was acknowledged.
     fn results(&self) -> &[Value] {
         match &self.reply {
@@ -66,13 +72,13 @@ impl Transaction {
     }
 }
 
-/// Checks `all` transactions against the final `lists`. `loss` may have hit those that were sent before its tick.
-pub fn check(all: &[Transaction], lists: &[Vec<usize>], loss: Option<(u64, Exception)>) {
+/// Checks `all` transactions against the final `lists`. `loss` tells why one may be gone.
+pub fn check(all: &[Transaction], lists: &[Vec<usize>], loss: impl Fn(&Transaction) -> Option<Exception>) {
     let place = |key: usize, number: usize| lists[key].iter().position(|other| *other == number);
     let mut edges =
         Vec::from_iter(lists.iter().flat_map(|list| list.windows(2).map(|pair| (pair[0], pair[1]))));
     for (number, one) in all.iter().enumerate() {
-        let exception = loss.and_then(|(tick, exception)| exception.when(one.sent < tick));
+        let exception = loss(one);
         let written = one.uses.iter().filter(|(_, writes)| *writes);
         let counts =
             Vec::from_iter(written.map(|(key, _)| lists[*key].iter().filter(|it| **it == number).count()));
@@ -111,7 +117,7 @@ fn find_order(all: &[Transaction], edges: &[(usize, usize)]) {
         let first_end =
             rest.iter().filter_map(|number| Some((all[*number].reply.as_ref()?.0, *number))).min();
         let is_free = |number: &usize| {
-            first_end.is_none_or(|(end, _)| all[*number].sent < end)
+            first_end.is_none_or(|(end, _)| all[*number].sent.tick < end)
                 && earlier[*number].iter().all(|other| rest.binary_search(other).is_err())
         };
         let free = rest.iter().position(is_free);

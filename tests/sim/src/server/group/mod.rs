@@ -2,6 +2,7 @@
 //! its own, because a group promises more: see `ledger`.
 
 mod ledger;
+mod losses;
 pub mod plan;
 
 use std::cell::{Cell, RefCell};
@@ -10,13 +11,12 @@ use std::time::Duration;
 
 use self::ledger::{KEYS, Transaction};
 use super::checks::{HEALS, REPLICAS_EQUAL, Unmet};
-use super::connection::{Connection, Node};
+use super::connection::{Connection, Node, Value};
 use super::dice::Dice;
 use super::history::Ending;
 use super::machine::Restart;
 use super::plan::{Action, Step};
 use super::rest::{answer, eventually};
-use super::tally::{NO_MEMBER_SURVIVES, NOT_REPLICATED};
 use super::world::World;
 use super::{faults, play};
 
@@ -32,6 +32,8 @@ pub struct Group {
     damaged: RefCell<BTreeSet<usize>>,
     /// The tick at which the last in-sync copy was lost.
     loss: Cell<Option<u64>>,
+    /// Which of the ends in the history are those of a master.
+    ends_of_masters: RefCell<Vec<usize>>,
     /// The machine that is about to be replaced by an empty one.
     replaces: Cell<Option<usize>>,
 }
@@ -39,6 +41,10 @@ pub struct Group {
 fn state_file(world: &World, machine: usize) -> String {
     String::from_utf8(world.machines[machine].host.read_file("/data/group.conf").unwrap_or_default())
         .unwrap_or_default()
+}
+
+fn owns_slots(world: &World, machine: usize) -> bool {
+    state_file(world, machine).lines().any(|line| line.contains("myself") && line.contains("0-16383"))
 }
 
 fn own_id(file: &str) -> Option<&str> {
@@ -58,6 +64,9 @@ fn in_sync(world: &World) -> Vec<usize> {
 pub fn note_end(world: &'static World, machine: usize, how: Ending) {
     if world.setup.is_witness(machine) && how != Ending::LostDisk {
         return;
+    }
+    if owns_slots(world, machine) {
+        world.group.ends_of_masters.borrow_mut().push(world.history.borrow().ends.len() - 1);
     }
     let (Group { restarted, damaged, loss, .. }, setup) = (&world.group, &world.setup);
     if how == Ending::LostDisk && world.group.replaces.get() == Some(machine) {
@@ -169,18 +178,26 @@ async fn pipeline(
         };
         let (all, one) = (
             &mut *world.group.transactions.borrow_mut(),
-            Transaction::draw(dice, write_percent, world.stamp().tick),
+            Transaction::draw(dice, write_percent, world.stamp()),
         );
         requests.push((all.len(), one.commands(all.len(), compute)));
         all.push(one);
     }
     connection.send(requests.iter().flat_map(|(_, commands)| commands));
-    for (number, commands) in requests {
+    for (number, commands) in &requests {
         let mut reply = None;
-        for command in &commands {
+        for command in commands {
             reply = Some(connection.read(command).await?);
         }
-        world.group.transactions.borrow_mut()[number].reply = Some((world.stamp().tick, reply?));
+        world.group.transactions.borrow_mut()[*number].reply = Some((world.stamp().tick, reply?));
+    }
+    if !world.setup.is_synchronous && dice.chance(40) {
+        let replicas = world.setup.members_with_data().count() as i64 - 1;
+        let counts_all = connection.call(format!("WAIT {replicas} 30")).await? == Value::Integer(replicas);
+        for (number, _) in requests {
+            let one = &mut world.group.transactions.borrow_mut()[number];
+            one.is_on_all_members = counts_all && one.writes();
+        }
     }
     Some(())
 }
@@ -188,7 +205,7 @@ async fn pipeline(
 /// The master, if all members agree on it, vote, and could take over.
 pub async fn healed(world: &'static World) -> Result<usize, Unmet> {
     let (count, mut masters, mut epochs) = (world.setup.machines, Vec::new(), BTreeSet::new());
-    let replicas = (0..count).filter(|machine| !world.setup.is_witness(*machine)).count() - 1;
+    let replicas = world.setup.members_with_data().count() - 1;
     for machine in 0..count {
         let info = answer(world, Node::core(machine, 0), "INFO group").await?;
         let is_master = info.field("group_role") == "master";
@@ -226,13 +243,7 @@ pub async fn check(world: &'static World) {
     let began = kernel::now();
     let lists = eventually(async || {
         // If the master is gone for good and no copy is certain, the manual leaves the choice to the operator.
-        let has_no_master = || {
-            (0..world.setup.machines).all(|machine| {
-                !state_file(world, machine)
-                    .lines()
-                    .any(|line| line.contains("myself") && line.contains("0-16383"))
-            })
-        };
+        let has_no_master = || !(0..world.setup.machines).any(|machine| owns_slots(world, machine));
         if in_sync(world).iter().all(|member| world.group.restarted.borrow().contains(member))
             && kernel::now() > began + 5 * world.setup.node_timeout
             && has_no_master()
@@ -248,7 +259,7 @@ pub async fn check(world: &'static World) {
             }
         }
         let of_master = lists(world, healed(world).await?).await;
-        for machine in (0..world.setup.machines).filter(|machine| !world.setup.is_witness(*machine)) {
+        for machine in world.setup.members_with_data() {
             if lists(world, machine).await != of_master {
                 return Err((REPLICAS_EQUAL, format!("machine {machine} differs from the master")));
             }
@@ -256,9 +267,5 @@ pub async fn check(world: &'static World) {
         of_master.ok_or((HEALS, "no member can be read".to_owned()))
     })
     .await;
-    let loss = match world.setup.is_synchronous {
-        true => world.group.loss.get().map(|tick| (tick, NO_MEMBER_SURVIVES)),
-        false => Some((u64::MAX, NOT_REPLICATED)),
-    };
-    ledger::check(&world.group.transactions.borrow(), &lists, loss);
+    ledger::check(&world.group.transactions.borrow(), &lists, |one| losses::loss(world, one));
 }
