@@ -141,6 +141,8 @@ pub enum Effect {
     },
     /// Stop replicating: this node is a master now.
     BecomeMaster,
+    /// No replica replaces this master after its restart. It goes on with the data that it has loaded.
+    ContinueAsMaster,
     /// Delete the whole data set (CLUSTER RESET of a replica).
     FlushData,
     /// Pause writes by clients, then call [`crate::Cluster::clients_paused`].

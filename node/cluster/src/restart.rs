@@ -3,7 +3,7 @@
 //! A supervisor can bring a killed process back before it is replaced. Without a log it then has an old snapshot or
 //! nothing, and its replicas would copy that. So it serves neither clients nor replicas until it has heard their offsets.
 //! If one is ahead, it asks that one to stand for election as with CLUSTER FAILOVER FORCE. The request has the
-//! [`crate::Position`] of its data, and a replica that is behind it declines. A silent replica is
+//! [`Position`] of its data, and a replica that is behind it declines. A silent replica is
 //! awaited as long as a slot migration would wait for it (`successors`).
 //!
 //! With `synchronous-replication`, the members of its in-sync set have every acknowledged write. So it waits for them
@@ -14,8 +14,10 @@ use std::collections::BTreeSet;
 use base::NodeId;
 use base::probe::{self, Mark};
 
+use crate::effects::Effect;
 use crate::health::WRITABLE_DELAY_MS;
 use crate::node::{Flags, Node, NodeIndex};
+use crate::position::Position;
 use crate::state::Cluster;
 use crate::wire::{Extension, Heartbeat, own_flag};
 
@@ -99,6 +101,9 @@ impl Cluster {
             self.restart = Some(restart);
         } else {
             self.nodes[self.me].has_unranked_data = false;
+            if self.myself().serves_slots() {
+                self.effects.push_back(Effect::ContinueAsMaster);
+            }
             self.todo.update_state = true;
         }
     }
@@ -224,9 +229,11 @@ impl Cluster {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
         // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
         let may_be_newer = has_followed || self.has_live_data && master.has_unranked_data;
-        let is_behind = request.extensions.iter().any(
-            |extension| matches!(extension, Extension::Loaded(at) if self.replication.position.is_behind(*at)),
-        );
+        let own = self.replication.position;
+        // Only a group never frees its backlog. Without one, the offset of a master can stand still while it writes.
+        let outranks = |saved: Position| own.is_behind(saved) || own == saved && !self.config.is_group;
+        let is_behind =
+            request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if outranks(*at)));
         if may_be_newer && is_behind {
             probe::mark(Mark::ReplicaIsBehindSnapshot);
         }

@@ -93,7 +93,7 @@ impl Holding {
 pub const BASE_CORE: &str = "aof-core";
 
 /// An auxiliary field at the beginning of an RDB file.
-pub(crate) fn read_field(path: &Path, field: &str) -> Option<String> {
+pub fn read_field(path: &Path, field: &str) -> Option<String> {
     let mut file = path.is_file().then(|| File::open(path))?.ok()?;
     let (mut loader, mut buffer) = (Loader::new(false, Versions::default()), [0; 4096]);
     loop {

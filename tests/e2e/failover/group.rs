@@ -268,7 +268,7 @@ fn the_winner_of_a_forced_failover_gives_way_unless_it_has_saved_since() {
 }
 
 #[test]
-fn a_replica_that_was_cut_off_replaces_no_newer_snapshot() {
+fn a_replica_that_was_cut_off_replaces_no_newer_snapshot_unless_that_is_incomplete() {
     let [mut master, replica] = ["--bootstrap yes", LAYOUT]
         .map(|layout| Member::start(2, &format!("{layout} --synchronous-replication no")));
     master.expect("GROUP CREATE", "+OK");
@@ -285,4 +285,9 @@ fn a_replica_that_was_cut_off_replaces_no_newer_snapshot() {
         master.await_info(&["group_state:ok"]);
         master.expect("GET a", value);
     }
+    master.process.kill();
+    fs::remove_file(master.process.folder.join(format!("{}/dump.rdb", master.process.port + 1))).unwrap();
+    master.process.restart(&["--load-mismatched-files", "as-is"]).unwrap();
+    replica.await_lead();
+    replica.expect("STRLEN a", ":3000");
 }

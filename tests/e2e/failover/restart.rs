@@ -183,3 +183,29 @@ fn a_new_config_epoch_lets_no_replica_replace_a_newer_snapshot() {
     master.restart(&[]).expect("it starts");
     assert_eq!(Client::connect_when_ok(master.port).line("GET a").text(), "new");
 }
+
+#[test]
+fn a_snapshot_from_before_a_rollback_is_older_than_the_writes_since() {
+    let (mut former, mut winner) = pair();
+    let write = |port: u16, value: &str| {
+        let mut client = Client::connect_when_ok(port);
+        assert_eq!(client.call(&["SET", "a", value]).text(), "OK");
+        assert_eq!(client.line("WAIT 1 0"), Value::Integer(1));
+    };
+    write(former.port, "old");
+    assert_eq!(ask(former.port, "SAVE"), "OK");
+    write(former.port, &"undone".repeat(1000));
+    assert_eq!(ask(winner.port, "SAVE"), "OK");
+    winner.kill();
+    former.kill();
+    former.restart(&[]).expect("it starts");
+    winner.restart(&[]).expect("it starts");
+    write(former.port, "new");
+
+    assert_eq!(ask(winner.port, "ACL SETUSER default -psync -sync"), "OK");
+    wait_until("it takes the order", || ask(winner.port, "CLUSTER FAILOVER FORCE") == "OK");
+    wait_until("the roles have changed", || is_master(winner.port) && !is_master(former.port));
+    winner.kill();
+    winner.restart(&[]).expect("it starts");
+    wait_until("the last write is served", || ask(former.port, "GET a") == "new");
+}

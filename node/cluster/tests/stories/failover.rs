@@ -208,7 +208,7 @@ fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successo
 fn the_generation_ranks_a_snapshot_before_its_offset_does() {
     // The snapshot has the generation 5 and the offset 100.
     for (generation, offset, winner) in
-        [(4, 900, 0), (5, 99, 0), (5, 101, 3), (6, 2, 3), (0, 99, 0), (0, 101, 3)]
+        [(4, 900, 0), (5, 100, 0), (5, 101, 3), (6, 2, 3), (0, 99, 0), (0, 101, 3)]
     {
         let mut net = Net::cluster(3, 3);
         net.offsets.extend([(0, 100), (3, offset)]);

@@ -139,6 +139,7 @@ impl Core {
                 replication::follow(self, ip, port, full_sync || has_diverged);
                 pubsub::shard_changed(self);
             }
+            Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
                 replication::unfollow(self);

@@ -110,9 +110,17 @@ impl Replication {
     pub fn restore_position(&mut self, id: Id, offset: u64, cluster: &Cluster, now_ms: u64) {
         self.stream.restart(History::new(id), offset);
         if !cluster.myself().is_replica() {
-            // With a new generation, these data would pass for newer than those of its replicas.
+            // Until `continue_as_master`, these data must not pass for newer than those of its replicas.
             self.stream.history.promote(self.stream.id_of_same_generation(), offset);
             self.stream.count_idle_from(now_ms);
+        }
+    }
+
+    /// Makes what a restarted master writes newer than what its snapshot lacks. Its replicas can still resume.
+    pub fn continue_as_master(&mut self, clients: &mut Clients) {
+        if !self.is_replica() {
+            self.stream.history.id = self.stream.id_of_next_generation();
+            self.disconnect_replicas(clients);
         }
     }
 

@@ -87,7 +87,7 @@ impl Stream {
     }
 
     /// The time stands in for the generations that a restart has forgotten.
-    fn id_of_next_generation(&self) -> Id {
+    pub(super) fn id_of_next_generation(&self) -> Id {
         let known = self.past_generation.max(self.history.id.generation());
         random_id().with_generation(clock::unix_ms().max(known.saturating_add(1)))
     }
@@ -311,6 +311,11 @@ impl Replication {
     /// Bytes of the backlogs beyond `size`, kept because a replica still has to read them or a value is still borrowed.
     pub fn excess_backlog(&self, size: u64) -> u64 {
         self.stream.memory().saturating_sub(size) + self.process.backlog_share(size)
+    }
+
+    /// See [`Stream::note_generation`].
+    pub fn note_generation(&mut self, generation: u64) {
+        self.stream.note_generation(generation);
     }
 
     /// See [`Stream::change_id`].

@@ -25,8 +25,7 @@ use crate::process::env::Env;
 use crate::process::settings::rdb_family;
 use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy};
 use crate::storage::load_options::{
-    CONFIG_EPOCH, ExistingKeys, ExpiredPolicy, FAMILY, GROUP_POSITION, KeyCounts, OPEN_SLOTS, Progress,
-    debug_delay,
+    CONFIG_EPOCH, ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
 use crate::writes::flush_all;
 
@@ -48,7 +47,6 @@ pub struct StagedLoad {
     stream: (Option<Id>, Option<u64>),
     is_inexact: bool,
     config_epoch: Option<u64>,
-    group_position: Option<cluster::Position>,
     /// The database that is selected there.
     stream_db: DbIndex,
     /// Migrating and importing slots, as the cluster state machine writes them.
@@ -107,7 +105,6 @@ impl StagedLoad {
             stream: (None, None),
             is_inexact: false,
             config_epoch: None,
-            group_position: None,
             stream_db: 0,
             open_slots: String::new(),
             counts: KeyCounts::default(),
@@ -158,11 +155,6 @@ impl StagedLoad {
     /// The config epoch of the node that has saved it, if it tells.
     pub fn config_epoch(&self) -> Option<u64> {
         self.config_epoch
-    }
-
-    /// How recent it is, if a member of a group has saved it.
-    pub fn group_position(&self) -> Option<cluster::Position> {
-        self.group_position
     }
 
     /// The database in which the replication stream goes on.
@@ -260,9 +252,6 @@ impl StagedLoad {
             name if name == rdb::file::INEXACT.as_bytes() => self.is_inexact = true,
             name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),
             name if name == CONFIG_EPOCH.as_bytes() => self.config_epoch = shown.parse().ok(),
-            name if name == GROUP_POSITION.as_bytes() => {
-                self.group_position = cluster::Position::parse(&shown)
-            }
             b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
             b"repl-offset" => self.stream.1 = shown.parse().ok(),
             _ => {}

@@ -4,7 +4,10 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use base::probe::{self, Mark};
+use cluster::Position;
+use config::MismatchedFiles;
 use recovery::Source;
+use recovery::dumps::read_field;
 use replication::Id;
 use runtime::executor;
 use store::DbIndex;
@@ -13,6 +16,7 @@ use crate::core::Core;
 use crate::process::fatal;
 use crate::storage::aof::load::load_aof;
 use crate::storage::aof::rewrite::{open_aof, request_aof_rewrite};
+use crate::storage::load_options::GROUP_POSITION;
 use crate::storage::rdb::gather::{gather_slots, wait_for_siblings};
 use crate::storage::rdb::load::read_file;
 use crate::storage::rdb::ownership::foreign_slots;
@@ -35,6 +39,7 @@ pub async fn load_data(core: &RefCell<Core>, source: Source) -> Loaded {
     let reads_aof = source == Source::Aof;
     // The rings of the cores come first: a storage thread needs locked memory too, but can do without.
     wait_for_siblings(core).await;
+    note_saved_position(&mut core.borrow_mut(), reads_aof);
     let loaded = if reads_aof {
         load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
         Loaded::AtOffset
@@ -62,6 +67,18 @@ pub async fn load_data(core: &RefCell<Core>, source: Source) -> Loaded {
     if reads_aof && !is_outdated { Loaded::Current } else { loaded }
 }
 
+/// Tells replication how recent the RDB file is. That matters beside an AOF too, because a later start may load it.
+fn note_saved_position(core: &mut Core, reads_aof: bool) {
+    let path = rdb_file(&core.env);
+    if let Some(id) = read_field(&path, rdb::file::REPL_ID).and_then(|id| Id::parse(id.as_bytes())) {
+        core.replication.note_generation(id.generation());
+    }
+    if let Some(position) = read_field(&path, GROUP_POSITION).and_then(|text| Position::parse(&text)) {
+        let is_whole = core.env.config().ringmaster.load_mismatched_files == MismatchedFiles::No;
+        core.shared.replication.with(|shared| shared.note_saved(position, is_whole && !reads_aof));
+    }
+}
+
 /// Writes the keys to the AOF. A failure is logged, and the file that they came from is kept.
 async fn rewrite_aof(core: &RefCell<Core>) {
     let _ = request_aof_rewrite(&mut core.borrow_mut());
@@ -79,9 +96,6 @@ async fn load_rdb_file(core: &RefCell<Core>) -> Loaded {
     let is_inexact = file.staged().is_inexact();
     let is_earlier =
         file.staged().config_epoch().is_some_and(|epoch| epoch < core.cluster.myself().config_epoch);
-    if let Some(position) = file.staged().group_position() {
-        core.shared.replication.with(|shared| shared.note_loaded(position));
-    }
     file.install(core, ExistingKeys::Replaced).unwrap_or_else(|why| fatal(&why));
     restore_loaded_position(core, db, position);
     if is_inexact {

@@ -352,6 +352,7 @@ impl World {
                 }
                 self.nodes[i].following = Some((id, self.now + wait));
             }
+            Effect::ContinueAsMaster => {}
             Effect::BecomeMaster => {
                 if let Some((master, _)) = self.nodes[i].following.take() {
                     self.promoted_with_keys(i, master);

@@ -48,9 +48,12 @@ impl Shared {
         Some(StreamPoint { series, id: id.bytes(), offset, db: self.db().into(), digest: self.points.digest })
     }
 
-    /// Notes the position in the RDB file of a core. A save keeps the older files of cores without changes.
-    pub fn note_loaded(&mut self, position: Position) {
-        self.points.loaded = self.points.loaded.max(position);
+    /// Notes the position in the RDB file of a core, and whether its save `is_loaded` as a whole.
+    pub fn note_saved(&mut self, position: Position, is_loaded: bool) {
+        if is_loaded {
+            // A save keeps the older files of cores without changes.
+            self.points.loaded = self.points.loaded.max(position);
+        }
         self.stream.note_generation(position.generation);
     }
 
