@@ -121,6 +121,15 @@ impl<T: Threads> CoordinatorLock<T> {
         self.seat(me).order.load(SeqCst) == WANTED
     }
 
+    /// Wakes `coordinator`, and waits up to `patience` times [`Threads::stay`] until this core is wanted.
+    /// Ask [`CoordinatorLock::is_wanted`] afterwards.
+    pub fn await_coordinator(&self, me: u16, coordinator: u16, patience: u32) {
+        self.seat(me).attends.store(true, SeqCst);
+        self.threads.wake(coordinator);
+        (0..patience).for_each(|_| self.threads.stay(me, Instant::now(), || self.is_wanted(me)));
+        self.seat(me).attends.store(false, SeqCst);
+    }
+
     /// Runs the coordinator's jobs until this core is released, and for a moment those that follow, if it `may_linger`.
     pub fn attend<S: Any>(&self, me: u16, state: &mut S, may_linger: impl Fn(&mut S) -> bool) {
         let since = Instant::now();

@@ -39,17 +39,17 @@ pub(super) fn gather(core: &mut Core, cores: &[u16]) -> Result<(), Miss> {
         }
         state.claim.add(&further);
     }
-    let patience = probe::limit(PATIENCE, 1) << state.late_count.min(DOUBLINGS_MAX);
+    let misses = new.iter().filter_map(|core| state.misses.remove(core)).max().unwrap_or(0);
+    let patience = probe::limit(PATIENCE, 1) << misses.min(DOUBLINGS_MAX);
     new.iter().filter(|core_index| core.mesh.has_mail_for(**core_index)).for_each(|core| lock.recall(*core));
     // SAFETY: the claim has these cores.
     if let Some(late) = unsafe { lock.gather(own, &new, patience) } {
         probe::mark(Mark::CoreIsTooLateToBeHeld);
         core.coordinator.late.push(late);
-        core.coordinator.late_count += 1;
-        core.mesh.send(late, || Message::Missed);
+        core.coordinator.misses.insert(late, misses + 1);
+        core.mesh.send(late, || Message::Missed { is_repeated: misses > 0 });
         return Err(Miss::Late);
     }
-    core.coordinator.late_count = 0;
     send_job(core, &new, Runner::Visitor, &|_| ());
     Ok(())
 }
@@ -163,6 +163,16 @@ fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&m
 }
 
 impl Core {
+    /// Tells a `coordinator` that has found this core busy to try again. If that `is_repeated`, this core waits for it, because
+    /// its next command may be slow too.
+    pub fn answer_miss(&mut self, coordinator: u16, is_repeated: bool) {
+        self.mesh.send(coordinator, || Message::RetryTransactions);
+        if is_repeated {
+            self.mesh.send_early();
+            self.env.process().coordinator_lock().await_coordinator(self.env.index(), coordinator, PATIENCE);
+        }
+    }
+
     /// Brings this core up to date before a job of a sibling, if it `is_first` in its transaction. Returns whether the
     /// transaction may write here.
     pub fn prepare_for_job(&mut self, is_first: bool) -> bool {

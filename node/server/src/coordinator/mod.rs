@@ -69,9 +69,10 @@ pub struct Coordinator {
     /// The cores on which it has the lock.
     claim: CoreSet,
     miss: Option<Miss>,
-    /// The siblings that were late and have not answered since, and how often in a row one was.
+    /// The siblings that were late and have not answered since.
     late: Cores,
-    late_count: u32,
+    /// How often in a row each was, as long as a request waits for it.
+    misses: BTreeMap<u16, u32>,
     /// The number of the last step of its transactions.
     step: u64,
     /// Its script is suspended, and the process counts it.

@@ -83,3 +83,23 @@ fn a_postponed_coordinator_is_told_once_to_try_again() {
     assert!(matches!(cores[1].mesh.next(), Some((0, Message::RetryTransactions))));
     assert!(cores[1].mesh.next().is_none());
 }
+
+#[test]
+fn only_the_misses_of_a_waiting_request_add_up() {
+    let mut cores = Core::siblings_for_test(2, |_| ());
+    let [core, busy] = &mut cores[..] else { unreachable!("there are two") };
+    for (was_served, expected) in [(false, false), (false, true), (true, false)] {
+        if was_served {
+            super::end_turn(core);
+        }
+        core.begin_on(Some(&CoreSet::from_iter([0, 1]))).unwrap();
+        assert!(!core.reach(&[1]));
+        core.end_cross_core(true);
+        super::end_turn(core);
+        core.mesh.send_early();
+        assert!(
+            matches!(busy.mesh.next(), Some((0, Message::Missed { is_repeated })) if is_repeated == expected)
+        );
+        core.coordinator.note_answer(1);
+    }
+}

@@ -76,6 +76,10 @@ impl Coordinator {
 #[inline]
 pub fn end_turn(core: &mut Core) {
     let Core { env, shared, mesh, clients, coordinator, .. } = core;
+    if !coordinator.misses.is_empty() && coordinator.awaiting_turn.is_empty() {
+        // The others have answered, and the requests that needed them have gone through the gates instead.
+        coordinator.misses.retain(|core, _| coordinator.late.contains(core));
+    }
     if !mem::take(&mut coordinator.has_turn) {
         return;
     }

@@ -83,7 +83,7 @@ impl Core {
                     self.blocked.remove_copy(session, number);
                     self.update_event_recording();
                 }
-                Message::Missed => self.mesh.send(core, || Message::RetryTransactions),
+                Message::Missed { is_repeated } => self.answer_miss(core, is_repeated),
                 Message::RetryTransactions => {
                     self.coordinator.note_answer(core);
                     self.resume_paused();
