@@ -76,6 +76,13 @@ pub(super) fn plan_of_request(
             Some(Plan::Parts(ReplyMerge::RandomNonNull(0)))
         }
         Run::Server(ServerCommand::Wait) if can_wait_alone(core, client, args) => None,
+        // redis-py asks before each pipeline with scripts.
+        Run::Server(ServerCommand::ScriptExists)
+            if reply_merge(Merge::Loaded, core.env.config(), args) == ReplyMerge::Max
+                && core.scripting.has_all(&args[2..]) =>
+        {
+            None
+        }
         _ => plan_of(&core.env, command, args),
     }
 }

@@ -525,3 +525,12 @@ fn a_pipeline_does_not_run_as_part_of_the_file_that_a_core_is_loading() {
     });
     assert_eq!(pair.exchange().matches("-LOADING").count(), 2);
 }
+
+#[test]
+fn script_exists_asks_no_sibling_for_scripts_that_this_core_has() {
+    let mut pair = Pair::new(|_| ());
+    let sha = pair.request("SCRIPT LOAD return(1)").replace("$40 ", "");
+    assert_eq!(pair.send(&format!("SCRIPT EXISTS {sha}")), "*1 :1");
+    assert_eq!(pair.send(&format!("SCRIPT EXISTS {sha} 0")), "");
+    assert_eq!(pair.exchange(), "*2 :1 :0");
+}

@@ -91,6 +91,11 @@ impl Scripting {
             && text().is_some_and(|text| self.engine.load_script(&text, false).is_ok())
     }
 
+    /// Whether this core has the scripts with these digests.
+    pub fn has_all(&self, shas: &[&[u8]]) -> bool {
+        shas.iter().all(|sha| self.engine.script_of_sha(sha).is_some())
+    }
+
     /// What this core knows of the keys of a call.
     pub fn keys_of(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> ScriptKeys {
         let Some(code) = self.known_code(command, args) else { return ScriptKeys::Unknown };
