@@ -279,7 +279,7 @@ fn a_replica_that_was_cut_off_replaces_no_newer_snapshot_unless_that_is_incomple
     master.expect("CLIENT KILL TYPE replica", ":1");
     // The second snapshot has a lower offset than the replica.
     for value in ["new", "newer"] {
-        master.expect(&format!("SET a {value};SAVE"), "+OK");
+        master.expect(&format!("MSET a {value} b {value};SAVE"), "+OK");
         master.process.kill();
         master.process.restart(&[]).unwrap();
         master.await_info(&["group_state:ok"]);

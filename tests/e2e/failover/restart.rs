@@ -209,3 +209,21 @@ fn a_snapshot_from_before_a_rollback_is_older_than_the_writes_since() {
     winner.restart(&[]).expect("it starts");
     wait_until("the last write is served", || ask(former.port, "GET a") == "new");
 }
+
+#[test]
+fn the_first_replica_of_an_idle_master_keeps_its_keys() {
+    let options =
+        ["--bootstrap", "yes", "--repl-ping-replica-period", "3600", "--repl-diskless-sync-delay", "0"];
+    let (mut master, replica) = (ringmaster(1, &options), ringmaster(1, &[]));
+    let mut client = Client::connect_when_ok(master.port);
+    assert_eq!(client.line("SET a only").text(), "OK");
+    wait_until("the time of the first ping is over", || {
+        client.info("uptime_in_seconds").parse::<u64>().unwrap() > 2
+    });
+    super::attach(&replica, &master);
+    wait_until("the master knows its replica", || ask(master.port, "CLUSTER NODES").contains("slave"));
+    assert_eq!(client.line("CLUSTER SAVECONFIG").text(), "OK");
+    master.kill();
+    master.restart(&[]).expect("it starts");
+    wait_until("the replica serves the key", || ask(replica.port, "GET a") == "only");
+}

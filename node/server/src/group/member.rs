@@ -128,6 +128,10 @@ impl Member {
         self.duty.leads() && self.cluster.accepted_roster().is_some()
     }
 
+    fn has_copy(&self) -> bool {
+        self.had_data == Some(true) || self.last_seen != 0
+    }
+
     /// What the state machine must know about the data.
     pub(super) fn facts(&mut self, shared: &Shared, config: &Config) -> cluster::Replication {
         let master = shared.master().filter(|_| !self.duty.leads());
@@ -136,7 +140,7 @@ impl Member {
             self.last_acked = self.last_acked.max(self.last_seen);
         }
         let left_behind = master.as_ref().is_some_and(|master| master.stopped.is_some());
-        let offset = shared.offset().max(u64::from(self.had_data == Some(true))) as i64;
+        let offset = shared.offset().max(self.has_copy().into()) as i64;
         cluster::Replication {
             offset,
             // The offsets of another server can start over at any time.
@@ -163,8 +167,7 @@ impl Member {
                 None if leads => Role::Master,
                 None => Role::Unknown,
             };
-        let has_copy = self.had_data == Some(true) || self.last_seen != 0;
-        let follows = cluster.myself().is_replica() && !self.duty.leads() && has_copy;
+        let follows = cluster.myself().is_replica() && !self.duty.leads() && self.has_copy();
         let (reachable, in_sync) =
             (cluster.nodes().filter(|node| !node.is_unreachable()), cluster.in_sync_replicas());
         Status {

@@ -110,7 +110,8 @@ fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
     // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
     let is_frozen = core.pause.is_on() && core.cluster.is_failing_over();
     let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core_index == 0 };
-    if is_due && is_mine && !is_frozen {
+    // A snapshot or an earlier master can have left the offset at 0, at which a replica passes for empty.
+    if (is_due || replication.read(scope, |stream| stream.offset() == 0)) && is_mine && !is_frozen {
         replication.feed_control(scope, PING);
     }
     let waits = |replica: &&Replica| match replica.stage {

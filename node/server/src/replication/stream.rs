@@ -150,12 +150,13 @@ impl Stream {
         self.change_backlog(|backlog| *backlog = Some(Backlog::new(offset)));
     }
 
-    /// Creates the backlog if there is none. What was written before is not in it, so a new history begins.
+    /// Creates the backlog if there is none. What was written before is not in it, so a new history begins. All that
+    /// counts as one byte, so that a replica which has it is ahead of an empty node, and of any earlier snapshot.
     pub(super) fn ensure_backlog(&mut self) {
         if self.backlog.is_none() {
             let is_first = self.history.id.generation() == 0;
             let id = if is_first { self.id_of_next_generation() } else { self.id_of_same_generation() };
-            self.restart(History::new(id), self.offset);
+            self.restart(History::new(id), self.offset + 1);
             let (id, second) = (self.history.id, self.second_id());
             routine!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
         }

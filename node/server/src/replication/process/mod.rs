@@ -266,12 +266,11 @@ impl Shared {
         self.end_of_writes = self.stream.offset();
     }
 
-    /// Creates the backlog if there is none. All earlier writes count as one byte, so that a replica is not taken to have
-    /// them before it says so.
+    /// Creates the backlog if there is none. A replica is not taken to have the earlier writes before it says so.
     pub(super) fn ensure_backlog(&mut self) {
         if self.stream.backlog.is_none() {
-            self.feed(&[], DatabaseSpan::default());
             self.stream.ensure_backlog();
+            (self.has_new_writes, self.end_of_writes) = (true, self.stream.offset());
         }
     }
 
