@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use Step::{Brief, Gather, Job, Suspend, Visit, Widen};
+use Step::{Await, Brief, Gather, Job, Suspend, Visit, Widen};
 use lock::{CoordinatorLock, Threads};
 use loom::cell::UnsafeCell;
 use loom::sync::Notify;
@@ -83,6 +83,8 @@ struct Core {
 }
 
 enum Step {
+    /// As the only step: the core takes no lock, but waits a moment for this coordinator.
+    Await(u16),
     /// As the first step: the lock is on this sibling only.
     Brief(u16),
     /// As the first step: the lock is on the own core only, and then grows to all. If that fails, the transaction ends.
@@ -144,7 +146,7 @@ impl Process {
         let (me, mut held, mut may_stay) = (core.index as u16, BTreeSet::new(), false);
         for step in transaction.iter().chain([&Suspend]) {
             match step {
-                Brief(_) => {}
+                Await(_) | Brief(_) => {}
                 Widen if self.lock.widen_to_all(me, || false) => {}
                 Widen => return self.lock.unlock(me),
                 Gather(cores) => {
@@ -176,6 +178,10 @@ impl Process {
         let mut core = Core { index: me.into(), jobs: 0 };
         for transaction in transactions {
             let claim = match transaction[0] {
+                Await(other) => {
+                    self.lock.await_coordinator(me, other, 1);
+                    continue;
+                }
                 Brief(other) => CoreSet::from_iter([me, other]),
                 Widen => CoreSet::from_iter([me]).lasting(),
                 _ => CoreSet::ALL,
@@ -256,6 +262,11 @@ fn a_spare_core_becomes_the_coordinator() {
 #[test]
 fn a_late_core_is_not_held_and_can_be_asked_again() {
     check(&[&[&[Gather(&[1])], &[Job(&[1])]], &[]], |_| false);
+}
+
+#[test]
+fn a_core_that_stops_waiting_for_a_coordinator_is_still_held() {
+    check(&[&[&[Job(&[1])]], &[&[Await(0)]]], |_| false);
 }
 
 #[test]
