@@ -187,7 +187,7 @@ fn a_list_keeps_the_places_that_nothing_can_overwrite() {
         ("'get', KEYS[1]", "table.insert(t, 'x') table.sort(t)", "?*"),
         ("'get', a = KEYS[1], 'x'", "", "?*"),
         ("'get', KEYS[1], 'x'", "redis.call('get', unpack(t, 3))", "get ?*; get K x"),
-        ("'get', KEYS[1]", "redis.call('del', unpack(t), KEYS[1])", "del ? K; get K"),
+        ("'get', KEYS[1]", "redis.call('del', unpack(t), KEYS[1])", "del get K; get K"),
     ] {
         let code = format!("local t = {{{elements}}} {change} redis.call(unpack(t))");
         assert_eq!(outline(&code).as_deref(), Some(expected), "{code}");

@@ -87,7 +87,7 @@ fn a_replica_of_another_history_waits_for_a_snapshot() {
     assert_eq!(core.request(replica, &format!("PSYNC {} 1", random_id())), "");
     assert_eq!(core.replication.stream.sync_counts, SyncCounts { full: 1, partial_ok: 0, partial_err: 1 });
     let id = core.replication.stream.history.id;
-    assert_eq!(stream_of(&mut core, replica), format!("+FULLRESYNC {id} 0"));
+    assert_eq!(stream_of(&mut core, replica), format!("+FULLRESYNC {id} 1"));
     assert!(core.replication.is_sending_snapshot());
 }
 
