@@ -291,3 +291,20 @@ fn a_replica_that_was_cut_off_replaces_no_newer_snapshot_unless_that_is_incomple
     replica.await_lead();
     replica.expect("STRLEN a", ":3000");
 }
+
+#[test]
+fn a_snapshot_from_before_the_group_replaces_no_replica() {
+    let [mut master, replica] = ["--bootstrap yes", LAYOUT].map(|layout| {
+        Member::start(2, &format!("{layout} --synchronous-replication no --repl-ping-replica-period 3600"))
+    });
+    master.expect("SET a old;SAVE;SET a new;GROUP CREATE", "+OK");
+    wait_until("the time of the first ping is over", || {
+        login(master.process.port).info("uptime_in_seconds").parse::<u64>().unwrap() > 2
+    });
+    master.add(&replica);
+    replica.await_info(&["group_voters:2", "group_state:ok"]);
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    replica.await_lead();
+    replica.expect("GET a", "new");
+}

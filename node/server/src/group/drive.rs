@@ -78,7 +78,8 @@ fn announce_data(core: &mut Core, has_data: bool) {
         {
             member.cluster.unranked_data_loaded(now)
         }
-        true => member.cluster.snapshot_loaded(facts.offset, now),
+        // A replica that has synchronized with an idle master has the same offset as any snapshot.
+        true => member.cluster.snapshot_loaded(0, now),
         false => member.cluster.log_loaded(settings::syncs_every_write(config), now),
     }
 }
