@@ -5,7 +5,7 @@ use std::fmt;
 /// A place in the replication history of a shard.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// That of the replication ID. It grows with each promotion and whenever the offsets start over; 0 if unknown.
+    /// The end of the replication ID. It grows with each promotion and whenever the offsets start over; 0 if unknown.
     pub generation: u64,
     /// The replication offset.
     pub offset: u64,

@@ -56,7 +56,7 @@ pub struct Replication {
     pub left_behind: bool,
     /// For a replica: its offset is 0 only to keep clients away while it loads a snapshot. It still has its old data.
     pub hides_offset: bool,
-    /// That of the data, also if `offset` is lower because they have diverged from those of the master.
+    /// The position of the data, also if `offset` is lower because they have diverged from those of the master.
     pub position: Position,
 }
 
@@ -120,7 +120,7 @@ pub struct Cluster {
     pub(crate) had_data_at: u64,
     /// It has served or replicated the data of its shard in this run.
     pub(crate) has_live_data: bool,
-    /// That of the snapshot with which it has started.
+    /// The position of the snapshot with which this node has started.
     pub(crate) loaded_position: Position,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,
