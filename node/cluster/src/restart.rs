@@ -42,7 +42,9 @@ impl Cluster {
     /// Called at a start, when data were loaded that may lack the last writes. `offset` is their replication offset.
     pub fn snapshot_loaded(&mut self, offset: i64, now: u64) {
         (self.in_sync.is_whole, self.has_live_data) = (Some(false), false);
-        self.loaded_position = self.replication.position;
+        // The offsets of a server that the group follows can start over at any time.
+        self.loaded_position =
+            if self.roster().source.is_none() { self.replication.position } else { Position::default() };
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,

@@ -12,14 +12,14 @@ pub fn drop_packets(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         -2 => Some(Cluster::ALL_PACKETS),
         kind => u16::try_from(kind).ok(),
     };
-    core.cluster.debug_drop_packets(kind);
+    core.bus_cluster().debug_drop_packets(kind);
     call.client.reply_mut().ok();
     Ok(())
 }
 
 /// DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP 0|1
 pub fn close_link_on_drop(core: &mut Core, closes: bool) {
-    core.cluster.debug_close_link_on_drop(closes);
+    core.bus_cluster().debug_close_link_on_drop(closes);
 }
 
 /// DEBUG CLUSTERLINK KILL to|from|all node-id

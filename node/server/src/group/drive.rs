@@ -73,11 +73,7 @@ fn announce_data(core: &mut Core, has_data: bool) {
     member.cluster.set_replication(facts);
     match is_witness || shared.group.lacks_log.load(SeqCst) {
         // The announced offset does not go on from that of a snapshot.
-        true if has_data
-            && shared.replication.with(|shared| shared.data_position()) != Position::default() =>
-        {
-            member.cluster.unranked_data_loaded(now)
-        }
+        true if has_data && facts.position != Position::default() => member.cluster.unranked_data_loaded(now),
         // A replica that has synchronized with an idle master has the same offset as any snapshot.
         true => member.cluster.snapshot_loaded(0, now),
         false => member.cluster.log_loaded(settings::syncs_every_write(config), now),

@@ -1,7 +1,7 @@
 //! The cluster state machine of a member, and what the process must do according to it.
 
 use bytes::Bytes;
-use cluster::{Cluster, FsyncBarrier, LinkId, NoFailover, Position};
+use cluster::{Cluster, FsyncBarrier, LinkId, NoFailover};
 use config::Config;
 
 use crate::group::{Ingress, Role, Status};
@@ -143,12 +143,7 @@ impl Member {
         let offset = shared.offset().max(self.has_copy().into()) as i64;
         cluster::Replication {
             offset,
-            // The offsets of another server can start over at any time.
-            position: if self.cluster.roster().source.is_none() {
-                shared.data_position()
-            } else {
-                Position::default()
-            },
+            position: shared.data_position(),
             master_last_seen: if left_behind { 0 } else { self.last_seen },
             link_up: master.is_some_and(|master| master.link.is_up()) && self.due_duty(config) == self.duty,
             left_behind,
