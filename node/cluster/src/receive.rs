@@ -68,6 +68,9 @@ impl Cluster {
                     header.sender
                 ));
             }
+            (Body::Module { module: in_sync::MODULE, kind, payload }, None) => {
+                self.introduction_received(via, &header, kind, payload, now);
+            }
             (_, None) => {} // Other packets of unknown senders are ignored.
             (Body::Publish { channel, message, sharded, forward: hand_on }, _) => {
                 let (channel, message) = (channel.to_vec(), message.to_vec());

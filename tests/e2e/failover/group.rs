@@ -308,3 +308,55 @@ fn a_snapshot_from_before_the_group_replaces_no_replica() {
     replica.await_lead();
     replica.expect("GET a", "new");
 }
+
+/// A master, its replica and a witness.
+fn trio(more: &str) -> [Member; 3] {
+    let members =
+        ["", "", "--cluster-witness yes"].map(|role| Member::start(1, &format!("{LAYOUT} {role} {more}")));
+    wait_until("it has loaded its files", || {
+        login(members[0].process.port).line("GROUP CREATE").text() == "OK"
+    });
+    members[1..].iter().for_each(|member| members[0].add(member));
+    members
+        .iter()
+        .for_each(|member| member.await_info(&["group_reachable_voters:3", "group_can_fail_over:1"]));
+    members
+}
+
+#[test]
+fn a_voter_that_was_away_votes_for_a_member_that_has_joined_since() {
+    let [mut master, mut former, mut witness] = trio("");
+    witness.process.kill();
+    let newcomer = Member::start(1, LAYOUT);
+    master.add(&newcomer);
+    newcomer.await_info(&["group_voters:4", "group_synchronous_replication:ok"]);
+    let id = login(former.process.port).info_in("group", "group_myid");
+    master.order(&format!("GROUP REMOVE {id}"), "+OK");
+    newcomer.await_info(&["group_voters:3"]);
+    former.process.kill();
+    master.expect("INCR a", ":1");
+
+    master.process.kill();
+    witness.process.restart(&[]).unwrap();
+    newcomer.await_lead();
+    newcomer.expect("INCR a", ":2");
+}
+
+#[test]
+fn a_replica_that_has_missed_replicaof_no_one_replaces_an_older_snapshot() {
+    let source = Member::start(1, "--bootstrap yes --synchronous-replication no");
+    let [mut master, replica, _witness] = trio(
+        "--synchronous-replication no --cluster-fast-failure-detection no --masterauth word --enable-debug-command yes",
+    );
+    source.expect("SET a copied", "+OK");
+    master.expect(&format!("REPLICAOF 127.0.0.1 {}", source.ingress), "+OK");
+    wait_until("the replica has the key", || login(replica.process.port).line("DBSIZE").to_string() == ":1");
+    // The roster comes in module messages.
+    replica.order("DEBUG DROP-CLUSTER-PACKET-FILTER 9", "+OK");
+    master.expect("REPLICAOF NO ONE;SET a saved;SAVE;SET a new;WAIT 1 0", ":1");
+    master.process.kill();
+    replica.order("DEBUG DROP-CLUSTER-PACKET-FILTER -1", "+OK");
+    master.process.restart(&[]).unwrap();
+    replica.await_lead();
+    replica.expect("GET a", "new");
+}

@@ -13,11 +13,13 @@
 //! - `witnesses`: the votes of a voter that is being replaced itself.
 //! - `reelection`: how a master goes on when its replica has failed during an election.
 //! - `roster`: in a group, the set also names the voters.
+//! - `introductions`: how these voters come to know each other.
 //! - This file: the replica's side, and the messages.
 //!
 //! The messages are module messages, which only nodes with [`own_flag::KEEPS_SETS`] get. Kafka's in-sync replicas and
 //! PacificA (Lin et al., 2008) keep such a set in a separate service. Here the voters are that service.
 
+mod introductions;
 mod proposal;
 mod reelection;
 mod roster;

@@ -196,6 +196,7 @@ impl Cluster {
             (self.nodes.select(|node| is_due(node) && (is_new || !node.is_unreachable())), set.to_string());
         let next_send = now + if proposal.is_accepted { REPEAT_MS.1 } else { REPEAT_MS.0 };
         self.in_sync.proposal.iter_mut().for_each(|proposal| proposal.next_send = next_send);
+        self.introduce_voters(&to, now);
         self.send_in_sync(&to, kind::PROPOSAL, &text);
     }
 

@@ -1,0 +1,52 @@
+//! How the voters of a group come to know each other. Gossip is too slow for that, and ends with the master: voters that
+//! are strangers then ignore each other's packets, and are no majority.
+
+use super::{InSync, kind, set};
+use crate::node::NodeIndex;
+use crate::receive::Source;
+use crate::state::Cluster;
+use crate::wire::Header;
+
+impl Cluster {
+    /// Called before a roster is sent, so that those who store it have the addresses of its voters.
+    pub(super) fn introduce_voters(&mut self, to: &[NodeIndex], now: u64) {
+        if self.config.is_group {
+            let to = Vec::from_iter(
+                to.iter().copied().filter(|node| *node != self.me && self.nodes[*node].keeps_sets()),
+            );
+            let voters = self.nodes.select(|node| node.is_voter() && !node.is_myself());
+            self.send_flagged_pong(&to, 0, &voters, now);
+        }
+    }
+
+    /// Once a second: shows the roster to the voters that do not call back. They may have been away when this node joined.
+    pub(crate) fn introduce_myself(&mut self) {
+        if self.config.is_group {
+            let to =
+                self.nodes.select(|node| node.is_voter() && node.inbound.is_none() && !node.is_unreachable());
+            self.send_in_sync(&to, kind::NEWS, &set::news(self.in_sync.sets.values(), []));
+        }
+    }
+
+    /// Takes the message of an unknown node for a MEET, if its roster has that node and is not outdated. That of a member
+    /// which was removed is.
+    pub(crate) fn introduction_received(
+        &mut self,
+        via: Source,
+        header: &Header,
+        kind: u8,
+        payload: &[u8],
+        now: u64,
+    ) -> Option<()> {
+        let text = str::from_utf8(payload).ok().filter(|_| self.config.is_group && kind == kind::NEWS)?;
+        let shown = InSync::parse(text)?.sets.into_values().next()?;
+        let is_current = self.in_sync.sets.get(&shown.shard).is_some_and(|own| own.version <= shown.version);
+        if is_current
+            && shown.roster.voters.contains(&header.sender)
+            && !self.bans.contains(header.sender, now)
+        {
+            self.handle_meet(via.link()?, header, now);
+        }
+        Some(())
+    }
+}
