@@ -28,6 +28,38 @@ fn a_long_transaction_holds_up_only_the_core_that_computes() {
     expect(&mut near, "SET {c}other 1;MGET {c}other d a", "*[1, 1, 1]");
 }
 
+/// Whether the AOF of core 1 has this text.
+fn has_logged(server: &Server, text: &str) -> bool {
+    let folder = server.process.folder.join(format!("{}/appendonlydir", server.process.port + 1));
+    let mut files = fs::read_dir(folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
+    files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
+}
+
+#[test]
+fn a_request_that_has_held_its_cores_leaves_their_other_slots_readable() {
+    for request in [
+        "LMOVE b c LEFT LEFT",
+        "RENAME b c",
+        "MSETNX {b}new 1 c begun",
+        "EVAL \"redis.call('SET', KEYS[2], redis.call('LPOP', KEYS[1]))\" 2 b c",
+    ] {
+        let mut server = Server::start(4, &["--appendonly", "yes"]);
+        let [mut writer, mut early, mut near, mut far] = [2, 1, 1, 2].map(|core| server.client_on(core));
+        expect(&mut near, "RPUSH b begun;MSET g old d old;WAITAOF 1 0 0", "*[:1");
+        expect(&mut server.core(0), "DEBUG AOF-FLUSH-SLEEP 1000000000", "+OK");
+        send(&mut writer, request);
+        wait_until("core 1 has done its part", || has_logged(&server, "begun"));
+        send(&mut early, "EXISTS c");
+        for read in ["GET g", "GET d"].repeat(2) {
+            expect(&mut near, read, "old");
+            expect(&mut far, read, "old");
+        }
+        server.crash_and_restart(&[]);
+        assert_eq!([writer.read(), early.read()], [None, None], "{request}");
+        expect(&mut server.client(), "MULTI;LLEN b;EXISTS c;EXEC", "*[:1, :0]");
+    }
+}
+
 #[test]
 fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_slots() {
     let mut server = Server::start(4, &["--appendonly", "yes"]);
@@ -36,11 +68,6 @@ fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_
     assert_eq!(slow.call(&["MSET", "{b}1", &"x".repeat(10_000), "{b}2", &"y".repeat(10_000)]), Value::ok());
     // `c`, `g` and `k` are in three slots of core 1.
     expect(&mut near, "SET g old", "+OK");
-    let folder = server.process.folder.join(format!("{}/appendonlydir", server.process.port + 1));
-    let has_logged = |text: &str| {
-        let mut files = fs::read_dir(&folder).unwrap().map(|file| fs::read(file.unwrap().path()).unwrap());
-        files.any(|bytes| String::from_utf8_lossy(&bytes).contains(text))
-    };
     let mut subscriber = server.client_on(2);
     expect(&mut subscriber, "SUBSCRIBE news", "*[subscribe");
     // This wakes the cores, so that none seems stuck.
@@ -52,9 +79,9 @@ fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_
             "LCS {b}1 {b}2 LEN;".repeat(2000)
         ),
     );
-    wait_until("core 1 has done its part", || has_logged("begun"));
+    wait_until("core 1 has done its part", || has_logged(&server, "begun"));
     send(&mut writer, "SET k behind");
-    wait_until("core 1 has logged the next write", || has_logged("behind"));
+    wait_until("core 1 has logged the next write", || has_logged(&server, "behind"));
     send(&mut early[0], "GET c");
     send(&mut early[1], "GET k");
     for _ in 0..3 {

@@ -440,9 +440,13 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
         // A core that has logged nothing may still have a reply that depends on the others, or a write, as after SWAPDB.
         stream: ticket(&|_, _| needs_stream),
     };
+    // Any other may have written before it took the lock, or before it was suspended.
+    let has_noted_slots = core.coordinator.is_brief();
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);
-        core.propagation.unsettled_mut().begin_with_all();
+        if !has_noted_slots {
+            core.propagation.unsettled_mut().begin_with_all();
+        }
         let is_due = serves_blocked && blocking::serve_local_waiters(core);
         core.publish_journal();
         core.update_gate();

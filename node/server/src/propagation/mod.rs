@@ -149,11 +149,15 @@ impl Propagation {
     #[inline]
     pub fn set_step(&mut self, step: Option<u64>) {
         self.step = step.map_or(Step::Alone, Step::InTransaction);
+        if step.is_some() {
+            self.unsettled.begin();
+        }
     }
 
     /// Has the commands to come belong to pipelines on several cores, until the next [`Propagation::set_step`].
     pub fn begin_pipelines(&mut self) {
         self.step = Step::InPipeline(0);
+        self.unsettled.begin();
     }
 
     /// Sets their step, if they belong to such pipelines.
@@ -328,7 +332,7 @@ impl Propagation {
 
     /// Adds the commands that recreate `entry`.
     pub fn add_value(&mut self, db: DbIndex, entry: EntryRef<'_>) {
-        self.unsettled.add(None);
+        self.unsettled.add(Some(key_slot(entry.key())));
         let targets = self.propagate_to;
         if !self.has_own_targets && !self.has_exports && self.journal.is_muted {
             return;

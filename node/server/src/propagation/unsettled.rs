@@ -14,7 +14,7 @@ fn place(slot: Slot) -> (usize, u64) {
 
 impl Unsettled {
     /// Notes that a share begins.
-    pub fn begin(&mut self) {
+    pub(super) fn begin(&mut self) {
         self.0.get_or_insert_default();
     }
 

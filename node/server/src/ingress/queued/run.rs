@@ -136,9 +136,6 @@ pub fn run_pieces(core: &mut Core, count: u64) {
     }
     while let Some(mut piece) = core.mesh.gates_mut().next_piece(count) {
         probe::require(|| can_run(core) >= piece.needs, "a gate keeps its promise");
-        if piece.tickets.has_any() {
-            core.propagation.unsettled_mut().begin();
-        }
         if let Some((session, reply_seq)) = piece.reply_to {
             run_piece(core, &mut piece, session, reply_seq, &mut reply);
         } else if piece.is_posted() {
