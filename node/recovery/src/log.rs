@@ -161,7 +161,7 @@ impl Log {
     fn add_files(&mut self, config: &Config, limit: Limit, is_alone: bool) -> Result<(), Refusal> {
         let folder = self.manifest.with_file_name("");
         let manifest = read_manifest(&self.manifest)
-            .map_err(|why| if is_alone { why } else { why.in_folder(&folder) })?;
+            .map_err(|why| if is_alone { why } else { why.in_manifest(&self.manifest) })?;
         // The move of the single file of a server before version 7 may have been interrupted.
         let is_moving =
             |name: &str| name == config.persistence.appendfilename && folder.with_file_name(name).is_file();

@@ -34,9 +34,14 @@ impl Refusal {
         Refusal { message: format!("Core {core}: {}", self.message), ..self }
     }
 
-    pub(crate) fn in_folder(self, folder: &Path) -> Refusal {
+    pub(crate) fn in_manifest(self, path: &Path) -> Refusal {
         Refusal {
-            message: format!("{} in {}. {}", self.message, folder.display(), without_aof(folder)),
+            message: format!(
+                "{} in {}. {}",
+                self.message,
+                path.display(),
+                without_aof(&path.with_file_name(""))
+            ),
             ..self
         }
     }
