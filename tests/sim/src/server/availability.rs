@@ -47,15 +47,20 @@ pub async fn hang(world: &'static World, step: Step, dice: &mut Dice) -> Option<
     health_check.await
 }
 
+/// The manual promises a failover within the node timeout and a second. Slow links and the in-sync sets add to that.
+pub fn time_to_fail_over(world: &World) -> Duration {
+    world.setup.node_timeout * 2 + Duration::from_secs(3)
+}
+
 /// Kills or stops a machine that a cluster at rest can do without. All shards must take writes before it is back.
-pub async fn survive(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
+/// It looks for one from the machine `first` on. The check is left out after more than `faults_max` faults.
+pub async fn survive(world: &'static World, first: usize, faults_max: usize, dice: &mut Dice) -> Option<()> {
     let (views, machines) = (healed(world).await.ok()?, world.setup.machines);
     let machine = (0..machines)
-        .map(|turn| (step.machine + turn) % machines)
+        .map(|turn| (first + turn) % machines)
         .find(|machine| is_dispensable(&views, *machine) && !has_empty_set(world, &views, *machine))?;
     let (process, is_killed) = (world.machines[machine].running()?, dice.chance(40));
-    // The manual promises a failover within the node timeout and a second. Slow links and the in-sync sets add to that.
-    let (began, limit) = (kernel::now(), world.setup.node_timeout * 2 + Duration::from_secs(3));
+    let (began, limit) = (kernel::now(), time_to_fail_over(world));
     if is_killed {
         faults::crash(world, machine, Ending::Crash, limit + 4 * POLL);
     } else {
@@ -68,7 +73,7 @@ pub async fn survive(world: &'static World, step: Step, dice: &mut Dice) -> Opti
         let key = (0..)
             .map(|n| format!("none:{n}"))
             .find(|key| master.owns(base::key_slot(key.as_bytes()).number()))?;
-        let is_only_fault = || world.history.borrow().disturbances() <= 1;
+        let is_only_fault = || world.history.borrow().disturbances() <= faults_max;
         while !takes_write(world, &others, &key).await && kernel::now() < began + limit {
             kernel::sleep(4 * POLL).await;
         }
@@ -107,7 +112,7 @@ fn has_empty_set(world: &World, views: &[View], machine: usize) -> bool {
 }
 
 /// Whether one of the `nodes` acknowledges a write to `key`, which leaves nothing behind.
-async fn takes_write(world: &'static World, nodes: &[Node], key: &str) -> bool {
+pub async fn takes_write(world: &'static World, nodes: &[Node], key: &str) -> bool {
     let (set, delete) = (format!("SET {key} 1"), format!("DEL {key}"));
     for node in nodes {
         let write = async { Connection::open(world, *node, 0).await?.transaction(&[&set, &delete]).await };

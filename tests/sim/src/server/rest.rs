@@ -14,7 +14,7 @@ use super::requests::{Request, judge, parse_reading, reading};
 use super::tally::{LATE_REWRITE, OLD_IMPORT};
 use super::topology::{View, survey};
 use super::world::World;
-use super::{followers, synchronous};
+use super::{availability, followers, synchronous};
 
 /// Tries until there is no unmet promise, less and less often. Ends the run if that takes too long.
 pub async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T, Unmet>) -> T {
@@ -117,6 +117,9 @@ pub async fn check(world: &'static World) {
     let machine = dice.below(world.setup.machines);
     compare_files(world, machine).await;
     flush_and_measure(world, machine).await;
+    if world.setup.has_replicas() && world.setup.ends_with_failover {
+        availability::survive(world, machine, usize::MAX, dice).await;
+    }
 }
 
 /// Waits until the cluster is at rest, and checks its data. Returns the views of its cores.

@@ -73,6 +73,8 @@ pub struct Setup {
     pub link_delay: Duration,
     /// All keys are in two slots, so that the steps meet.
     pub is_crowded: bool,
+    /// A machine fails after the last check, because the faults may have left something behind that only a failover shows.
+    pub ends_with_failover: bool,
     /// The seed of the keys.
     pub seed: u64,
     /// The directives that no check depends on.
@@ -182,6 +184,7 @@ impl Setup {
                 if matches!(shape, Shape::Pair | Shape::Replicated) { 20_000 } else { 150_000 },
             ),
             link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
+            ends_with_failover: true,
             is_crowded: false,
             seed: dice.seed(),
             tuning: tuning.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),

@@ -10,11 +10,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::ledger::{KEYS, Transaction};
-use super::checks::{HEALS, REPLICAS_EQUAL, Unmet};
+use super::availability::{takes_write, time_to_fail_over};
+use super::checks::{HEALS, PATIENCE, REPLICAS_EQUAL, SURVIVES, Unmet, WRITES_STAY, require};
 use super::connection::{Connection, Node, Value};
 use super::dice::Dice;
 use super::history::Ending;
 use super::machine::Restart;
+use super::operator::POLL;
 use super::plan::{Action, Step};
 use super::rest::{answer, eventually};
 use super::world::World;
@@ -268,4 +270,27 @@ pub async fn check(world: &'static World) {
     })
     .await;
     ledger::check(&world.group.transactions.borrow(), &lists, |one| losses::loss(world, one));
+    if world.setup.ends_with_failover {
+        survive(world, &lists).await;
+    }
+}
+
+/// Takes the master away for good. The others must take writes, and still have the `wanted` lists.
+async fn survive(world: &'static World, wanted: &[Vec<usize>]) {
+    let master = eventually(async || healed(world).await).await;
+    let how = Dice::new(world.setup.seed).pick(&[Ending::Crash, Ending::PowerCut]);
+    faults::crash(world, master, how, 3 * PATIENCE);
+    let (began, limit) = (kernel::now(), time_to_fail_over(world));
+    let other = world.setup.members_with_data().find(|machine| *machine != master).expect("it has a replica");
+    while !takes_write(world, &[Node::ingress(other)], "none").await && kernel::now() < began + limit {
+        kernel::sleep(4 * POLL).await;
+    }
+    require(SURVIVES, kernel::now() < began + limit, || {
+        format!("{limit:?} after the loss of machine {master}, the group takes no writes")
+    });
+    let unreadable = || (SURVIVES, format!("machine {other} cannot be read"));
+    let found = eventually(async || lists(world, other).await.ok_or_else(unreadable)).await;
+    require(WRITES_STAY, found == wanted, || {
+        format!("machine {other} has {found:?} after the last failover")
+    });
 }
