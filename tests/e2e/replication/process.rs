@@ -214,3 +214,20 @@ fn a_write_behind_a_pause_in_its_transaction_logs_the_deletion_of_expired_keys()
     expect(&mut client, "WAIT 1 0", ":1");
     expect(&mut replica.client(), "MULTI;LRANGE a 0 -1;SMEMBERS c;EXEC", "*[*[new], *[new]]");
 }
+
+#[test]
+fn a_shutdown_lets_a_failover_finish() {
+    let (mut master, replica) = pair();
+    let mut admin = master.client();
+    expect(&mut admin, "CONFIG SET shutdown-timeout 600;SET a 1;WAIT 1 0", ":1");
+    replica.process.freeze();
+    expect(&mut admin, &format!("FAILOVER TO 127.0.0.1 {} TIMEOUT 1 FORCE", replica.ingress), "+OK");
+    wait_until("it asks the replica", || admin.info("master_failover_state") == "failover-in-progress");
+    // From here on, no replica lags.
+    expect(&mut admin, "CLIENT KILL TYPE replica", ":");
+    send(&mut admin, "SHUTDOWN NOSAVE");
+    wait_until("it waits", || master.process.log().contains("Waiting for replicas"));
+    replica.process.thaw();
+    assert!(master.process.wait_for_end());
+    expect(&mut replica.client(), "INCR a", ":2");
+}

@@ -6,7 +6,7 @@
 //! 1. No slot begins to move. Migrations are cancelled, and each core waits for those that are past that point.
 //! 2. Each master with a replica in another process lets it take over, and redirects its clients for a moment. Then
 //!    each core pauses its writes and reports that. No core goes further alone, because the elections need its vote.
-//! 3. When all cores have paused, each waits until its replicas have caught up, for at most `shutdown-timeout`.
+//! 3. When all cores have paused, each waits until its replicas have caught up and a FAILOVER has ended, for at most `shutdown-timeout`.
 //! 4. Each core syncs its append-only file. Then one saves the keys of all, if save points or SAVE ask for it. Each
 //!    reports whether that worked.
 //! 5. If it worked everywhere, the main thread stops the cores. If a core cannot save its data, all continue to serve,

@@ -128,7 +128,12 @@ pub fn stay(core: &mut Core) {
 }
 
 fn waits_for_replicas(core: &Core, plan: Plan) -> bool {
-    core.env.bus_now() < plan.until_ms && core.replication.lagging_replicas() > 0
+    // To exit in the middle of a FAILOVER would leave no master. A group has had its time for that.
+    let fails_over = || {
+        !core.env.config().is_replicated()
+            && core.shared.replication.with(|shared| shared.failover()).is_some()
+    };
+    core.env.bus_now() < plan.until_ms && (core.replication.lagging_replicas() > 0 || fails_over())
 }
 
 /// Asks the replicas for their offsets, if the core is going to wait for any.
