@@ -185,7 +185,11 @@ impl Cluster {
             // The operator gives up the keys that the other node has.
             self.close_slot_in_shard(slot);
         }
-        self.slots.kept_open.remove(slot);
+        let is_given_away = matches!(action, SetSlot::Node(id) if id != self.my_id()) && !from_master;
+        if self.slots.kept_open.remove(slot) && is_given_away && keys_in_slot == 0 {
+            // An owner that does not collect the keys would never ask for them again.
+            self.close_slot_in_shard(slot);
+        }
         // A SETSLOT NODE may be waiting to hear of the source's keys.
         if !matches!(action, SetSlot::Importing(_)) || self.importing_from(slot).is_none() {
             self.slots.splits.remove(&slot);

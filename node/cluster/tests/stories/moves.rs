@@ -412,3 +412,20 @@ fn a_cancelled_import_stays_open_after_a_restart_until_its_keys_are_back() {
         assert!(!net.nodes[1].has_open_slots(), "{is_asked}");
     }
 }
+
+/// A source that was cut off has answered a repeated question with "may have keys", after the target had its answer.
+#[test]
+fn setslot_node_closes_a_slot_that_the_source_keeps_open_only_if_that_is_empty() {
+    for keys in [0, 1] {
+        let mut net = Net::cluster(3, 0);
+        let (source, target, slot) = (net.id(0), net.id(1), first_slot(&net, 0)[0]);
+        net.ok(1, &format!("setslot {slot} importing {source}"));
+        net.ok(0, &format!("setslot {slot} migrating {target}"));
+        net.with(0, |node, now| node.report_keys(target, slot, true, now));
+        net.ok(1, &format!("setslot {slot} node {target}"));
+        net.advance(100);
+        assert!(net.nodes[0].importing_from(slot).is_some());
+        net.with(0, |node, now| node.set_slot(slot, SetSlot::Node(target), keys, false, now).unwrap());
+        assert_eq!(net.nodes[0].has_open_slots(), keys > 0);
+    }
+}
