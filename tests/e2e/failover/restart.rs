@@ -227,3 +227,24 @@ fn the_first_replica_of_an_idle_master_keeps_its_keys() {
     master.restart(&[]).expect("it starts");
     wait_until("the replica serves the key", || ask(replica.port, "GET a") == "only");
 }
+
+#[test]
+fn the_generation_grows_even_if_the_clock_is_behind_that_of_a_snapshot() {
+    const FUTURE: &str = "700000000000";
+    let plain = ["--appendonly", "yes", "--rdbchecksum", "no", "--rdbcompression", "no"];
+    let mut server = crate::one_server::Server::start(1, &plain);
+    let generation = |mut replica: Client, mut client: Client| {
+        replica.send(b"PSYNC ? -1\r\n");
+        wait_until("there is a backlog", || client.info("repl_backlog_active") == "1");
+        client.info("master_replid").split_off(40 - FUTURE.len())
+    };
+    let saved = generation(server.core(0), server.core(0));
+    wait_until("it saves", || server.core(0).line("SAVE").text() == "OK");
+    let path = server.process.folder.join("dump.rdb");
+    let mut file = std::fs::read(&path).unwrap();
+    let at = file.windows(saved.len()).position(|bytes| bytes == saved.as_bytes()).unwrap();
+    file[at..][..saved.len()].copy_from_slice(FUTURE.as_bytes());
+    std::fs::write(path, file).unwrap();
+    server.crash_and_restart(&[]);
+    assert!(generation(server.core(0), server.core(0)).as_str() > FUTURE);
+}
