@@ -90,7 +90,7 @@ impl Cluster {
     /// Adds an unknown node to the table under its real ID, unless it is banned.
     fn gossip_about_unknown(&mut self, entry: &GossipEntry, now: u64) {
         let unusable = entry.flags.has(Flags::NOADDR.with(Flags::HANDSHAKE)) || entry.ip.is_empty();
-        if unusable || entry.bus_port == 0 || self.bans.contains(entry.id, now) {
+        if unusable || entry.bus_port == 0 || self.is_banned(entry.id, now) {
             return;
         }
         // The node announces its role and slots itself. Suspicions of others count only through their reports.

@@ -1,5 +1,7 @@
 //! Commands that change cluster membership and replication: FORGET, RESET, REPLICATE.
 
+use base::NodeId;
+
 use crate::command_error::CommandError;
 use crate::effects::Effect;
 use crate::state::Cluster;
@@ -12,7 +14,7 @@ impl Cluster {
     pub fn forget(&mut self, id: &str, now: u64) -> Result<(), CommandError> {
         let Some(node) = self.find_by_text(id) else {
             // Another node may have received FORGET first, and its ban may have arrived by gossip already.
-            let banned = id.parse().is_ok_and(|id| self.bans.contains(id, now));
+            let banned = id.parse().is_ok_and(|id| self.is_banned(id, now));
             return if banned { Ok(()) } else { Err(CommandError::UnknownNode(id.into())) };
         };
         if node == self.me {
@@ -22,11 +24,20 @@ impl Cluster {
             return Err(CommandError::ForgetMyMaster);
         }
         let id = self.nodes[node].id;
-        self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
-        self.outbox.announce_soon();
         self.remove_node(node);
+        if self.config.is_group {
+            self.dismiss(id, now);
+        } else {
+            self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
+            self.outbox.announce_soon();
+        }
         self.finish(now);
         Ok(())
+    }
+
+    /// Whether other nodes cannot bring the node `id` into the table.
+    pub(crate) fn is_banned(&self, id: NodeId, now: u64) -> bool {
+        self.bans.contains(id, now) || self.is_removed(id)
     }
 
     /// CLUSTER REPLICATE: makes this node a replica of the master with this ID.

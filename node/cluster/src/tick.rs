@@ -76,7 +76,7 @@ impl Cluster {
             self.close_unproven_links(now);
             self.migrate_replica(now);
             self.forget_old_sets();
-            self.introduce_myself();
+            self.show_roster();
         }
         let next_ping = self.check_peers(self.ping_interval(place as u64), now);
         let next_ping = next_ping.min(self.watch_replicas(now));

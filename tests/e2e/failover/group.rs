@@ -62,6 +62,10 @@ impl Member {
         self.await_info(&["group_role:master", "group_state:ok"]);
     }
 
+    fn id(&self) -> String {
+        login(self.process.port).info_in("group", "group_myid")
+    }
+
     fn add(&self, other: &Member) {
         self.order(&format!("GROUP ADD 127.0.0.1 {}", other.known_port), "+OK");
     }
@@ -144,7 +148,7 @@ fn a_group_with_tls_follows_redis_across_a_failover() {
     second.await_info(&["group_synchronous_replication:ok"]);
     second.expect(&format!("REPLICAOF 127.0.0.1 {source_port}"), "-ERR REPLICAOF would overwrite");
 
-    let id = login(first.process.port).info_in("group", "group_myid");
+    let id = first.id();
     first.order(&format!("GROUP REMOVE {id}"), "-ERR This command must be sent to the master");
     second.order(&format!("GROUP REMOVE {id}"), "+OK");
     second.await_info(&["group_voters:1"]);
@@ -330,8 +334,7 @@ fn a_voter_that_was_away_votes_for_a_member_that_has_joined_since() {
     let newcomer = Member::start(1, LAYOUT);
     master.add(&newcomer);
     newcomer.await_info(&["group_voters:4", "group_synchronous_replication:ok"]);
-    let id = login(former.process.port).info_in("group", "group_myid");
-    master.order(&format!("GROUP REMOVE {id}"), "+OK");
+    master.order(&format!("GROUP REMOVE {}", former.id()), "+OK");
     newcomer.await_info(&["group_voters:3"]);
     former.process.kill();
     master.expect("INCR a", ":1");
@@ -359,4 +362,45 @@ fn a_replica_that_has_missed_replicaof_no_one_replaces_an_older_snapshot() {
     master.process.restart(&[]).unwrap();
     replica.await_lead();
     replica.expect("GET a", "new");
+}
+
+#[test]
+fn a_removed_member_stays_out_even_with_a_newer_epoch() {
+    let [mut master, mut removed, mut witness] = trio("--appendonly yes --appendfsync always");
+    master.order(&format!("GROUP REMOVE {}", removed.id()), "+OK");
+    removed.process.kill();
+    master.await_info(&["group_voters:2"]);
+    master.expect("INCR a", ":1");
+    [&mut master, &mut witness].into_iter().for_each(|member| member.process.kill());
+    removed.process.restart(&[]).unwrap();
+    wait_until("it has loaded its files", || {
+        login(removed.process.port).line("GROUP FAILOVER TAKEOVER").text() == "OK"
+    });
+    for member in [&mut master, &mut witness] {
+        member.process.restart(&[]).unwrap();
+        removed.add(member);
+        member.await_info(&["it was removed from the group", "group_members:2"]);
+    }
+    master.await_lead();
+    master.expect("INCR a", ":2");
+}
+
+#[test]
+fn to_remove_a_candidate_that_may_have_won_takes_another_election() {
+    let [master, mut candidate, witness] = trio("--enable-debug-command yes");
+    let (other, id) = (Member::start(1, LAYOUT), candidate.id());
+    master.add(&other);
+    [&candidate, &other]
+        .iter()
+        .for_each(|member| member.await_info(&["group_voters:4", "group_in_sync_replicas:2"]));
+    // It gets no votes, but the voters cannot know that.
+    candidate.order("DEBUG DROP-CLUSTER-PACKET-FILTER 6;GROUP FAILOVER FORCE", "+OK");
+    [&master, &other, &witness].iter().for_each(|voter| voter.await_log("Failover auth granted"));
+    candidate.process.kill();
+    [&master, &other, &witness]
+        .iter()
+        .for_each(|voter| voter.order("CONFIG SET cluster-node-timeout 1000", "+OK"));
+    master.order(&format!("GROUP REMOVE {id}"), "+OK");
+    other.await_log("Failover election won");
+    other.await_info(&["group_state:ok", "group_voters:3"]);
 }

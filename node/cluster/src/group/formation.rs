@@ -144,6 +144,9 @@ impl Cluster {
                 via.link().into_iter().for_each(|link| self.close_link(link));
                 return false;
             }
+            _ if self.is_removed(header.sender) => {
+                "it was removed from the group. Stop it, and empty its dir"
+            }
             (true, Some(card)) if let Some(conflict) = own.conflict(card) => conflict,
             (true, Some(card)) => {
                 if card.is_formed && !own.is_formed {
@@ -218,7 +221,11 @@ impl Cluster {
         self.formation.digest = 1 + self.random.below(u32::MAX.into());
         Slot::all().for_each(|slot| _ = self.slots.bind(&mut self.nodes, slot, self.me));
         let agrees = |node: &&Node| node.is_myself() || node.plan as u32 == self.group.view;
-        let roster = Roster { voters: self.nodes().filter(agrees).map(|node| node.id).collect(), source };
+        let roster = Roster {
+            voters: self.nodes().filter(agrees).map(|node| node.id).collect(),
+            source,
+            ..Roster::default()
+        };
         self.log_notice(format!("Forming a group of {}: I'm the primary.", roster.voters.len()));
         self.decree(roster, now);
     }

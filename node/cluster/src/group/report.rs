@@ -29,7 +29,8 @@ impl Cluster {
             ("epoch", self.node_epoch(self.me).to_string()),
             ("master", master.map(address).unwrap_or_default()),
             ("members", members.len().to_string()),
-            ("voters", self.roster().voters.len().to_string()),
+            // Operators wait for this number, so it must outlast the master.
+            ("voters", self.accepted_roster().unwrap_or(self.roster()).voters.len().to_string()),
             ("reachable_voters", reachable.to_string()),
             ("in_sync_replicas", self.in_sync_replicas().len().to_string()),
             ("synchronous_replication", self.protection().name().into()),

@@ -20,16 +20,19 @@ impl Cluster {
     }
 
     /// Once a second: shows the roster to the voters that do not call back. They may have been away when this node joined.
-    pub(crate) fn introduce_myself(&mut self) {
+    /// After an election whose winner it does not hear, it shows it to all, and they answer with a newer one.
+    pub(crate) fn show_roster(&mut self) {
         if self.config.is_group {
-            let to =
-                self.nodes.select(|node| node.is_voter() && node.inbound.is_none() && !node.is_unreachable());
+            let may_be_outdated =
+                self.in_sync.sets.values().any(|set| set.version.epoch < self.current_epoch);
+            let to = self.nodes.select(|node| {
+                node.is_voter() && !node.is_unreachable() && (node.inbound.is_none() || may_be_outdated)
+            });
             self.send_in_sync(&to, kind::NEWS, &set::news(self.in_sync.sets.values(), []));
         }
     }
 
-    /// Takes the message of an unknown node for a MEET, if its roster has that node and is not outdated. That of a member
-    /// which was removed is.
+    /// Takes the message of an unknown node for a MEET, if its roster has that node and is not outdated.
     pub(crate) fn introduction_received(
         &mut self,
         via: Source,
@@ -41,10 +44,7 @@ impl Cluster {
         let text = str::from_utf8(payload).ok().filter(|_| self.config.is_group && kind == kind::NEWS)?;
         let shown = InSync::parse(text)?.sets.into_values().next()?;
         let is_current = self.in_sync.sets.get(&shown.shard).is_some_and(|own| own.version <= shown.version);
-        if is_current
-            && shown.roster.voters.contains(&header.sender)
-            && !self.bans.contains(header.sender, now)
-        {
+        if is_current && shown.roster.voters.contains(&header.sender) && !self.is_banned(header.sender, now) {
             self.handle_meet(via.link()?, header, now);
         }
         Some(())

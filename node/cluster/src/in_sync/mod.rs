@@ -13,7 +13,7 @@
 //! - `witnesses`: the votes of a voter that is being replaced itself.
 //! - `reelection`: how a master goes on when its replica has failed during an election.
 //! - `roster`: in a group, the set also names the voters.
-//! - `introductions`: how these voters come to know each other.
+//! - `introductions`: how these voters come to know each other. `removal` keeps former members out.
 //! - This file: the replica's side, and the messages.
 //!
 //! The messages are module messages, which only nodes with [`own_flag::KEEPS_SETS`] get. Kafka's in-sync replicas and
@@ -22,6 +22,7 @@
 mod introductions;
 mod proposal;
 mod reelection;
+mod removal;
 mod roster;
 mod set;
 mod succession;
@@ -90,6 +91,8 @@ pub(crate) struct InSync {
     next_question: u64,
     /// See [`Cluster::accepted_roster`].
     accepted_roster: Option<Roster>,
+    /// The members for which this master has got GROUP REMOVE. Its roster may still have them as voters.
+    dismissed: BTreeSet<NodeId>,
     /// Since when a majority answers this master of a group, and does not accept its set.
     stuck_since: Option<u64>,
 }

@@ -163,6 +163,7 @@ impl Cluster {
         if self.myself().is_replica() {
             (self.in_sync.proposal, self.in_sync.accepted_roster) = (None, None);
             self.in_sync.leaving.clear();
+            self.in_sync.dismissed.clear();
         } else if !self.config.synchronous && self.in_sync.is_whole.is_some() && self.restart.is_none() {
             // Writes that were acknowledged as synchronous stay safe in a restart without the directive.
             let was_on = self.has_in_sync_set();

@@ -19,6 +19,8 @@ use crate::state::Cluster;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
     pub(crate) voters: BTreeSet<NodeId>,
+    /// See `removal`.
+    pub(crate) removed: BTreeSet<NodeId>,
     /// The host and the port of the server from which the master takes its data.
     pub source: Option<(String, u16)>,
 }
@@ -45,7 +47,7 @@ impl Node {
 impl Cluster {
     /// The newest roster that this node knows.
     pub fn roster(&self) -> &Roster {
-        static NONE: Roster = Roster { voters: BTreeSet::new(), source: None };
+        static NONE: Roster = Roster { voters: BTreeSet::new(), removed: BTreeSet::new(), source: None };
         self.in_sync.sets.get(&self.myself().shard_id).map_or(&NONE, |set| &set.roster)
     }
 
@@ -99,7 +101,11 @@ impl Cluster {
 
     /// Called at every tick: makes the next change of the roster.
     pub(crate) fn review_roster(&mut self, now: u64) {
-        if !self.config.is_group || !self.myself().serves_slots() || self.in_sync.is_whole.is_none() {
+        if !self.config.is_group {
+            return;
+        }
+        self.forget_removed();
+        if !self.myself().serves_slots() || self.in_sync.is_whole.is_none() {
             return;
         }
         for node in self.nodes.select(|node| self.is_displaced(node) && !self.may_be_outvoted()) {
@@ -119,6 +125,7 @@ impl Cluster {
                 roster.voters.extend(self.nodes().find(|node| self.deserves_seat(node)).map(|node| node.id));
             }
         }
+        roster.removed.extend(self.in_sync.dismissed.difference(&roster.voters));
         self.propose_roster(roster, now);
         self.end_deadlock(now);
     }

@@ -9,7 +9,8 @@
 //! leavingReplicas  REPLICA
 //! ```
 //!
-//! In `group.conf`, the set ends with `/VOTER+VOTER...`, and then with `/HOST:PORT` if the group follows a server.
+//! In `group.conf`, the set ends with `/VOTER+VOTER...`, `-REMOVED` for each former member, and `/HOST:PORT` if the group
+//! follows a server.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -77,7 +78,10 @@ impl InSyncSet {
     pub(super) fn parse(text: &str) -> Option<InSyncSet> {
         let mut parts = text.splitn(3, '/');
         let [shard, epoch, serial, master, replicas] = fields(parts.next()?)?;
-        let mut roster = Roster { voters: parse_ids(parts.next().unwrap_or(""), '+')?, source: None };
+        let ids = parts.next().unwrap_or("");
+        let (voters, removed) = ids.split_once('-').unwrap_or((ids, ""));
+        let mut roster =
+            Roster { voters: parse_ids(voters, '+')?, removed: parse_ids(removed, '-')?, source: None };
         if let Some(source) = parts.next() {
             let (host, port) = source.rsplit_once(':')?;
             roster.source = Some((host.into(), port.parse().ok()?));
@@ -105,6 +109,7 @@ impl fmt::Display for InSyncSet {
         if !self.roster.voters.is_empty() {
             write!(f, "/{}", join(&self.roster.voters, "+"))?;
         }
+        self.roster.removed.iter().try_for_each(|id| write!(f, "-{id}"))?;
         self.roster.source.iter().try_for_each(|(host, port)| write!(f, "/{host}:{port}"))
     }
 }
@@ -180,7 +185,7 @@ mod tests {
     fn variables_are_read_as_they_are_written() {
         let [a, b, c] = ["a", "b", "c"].map(|digit| digit.repeat(40));
         let text = format!(
-            " inSyncSets {a}:1:2:{a}:{b}+{c},{b}:3:4:{b}:,{c}:5:6:{c}:off openVotes {a}:{b}:7 leavingReplicas {c}"
+            " inSyncSets {a}:1:2:{a}:{b}+{c},{b}:3:4:{b}:,{c}:5:6:{c}:off/{c}-{a}-{b}/my-host:1 openVotes {a}:{b}:7 leavingReplicas {c}"
         );
         let read = InSync::parse(&text).unwrap();
         assert_eq!(read.variables(), text);
