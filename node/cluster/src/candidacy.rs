@@ -74,6 +74,13 @@ impl Cluster {
         is_empty && self.config.replica_no_failover == NoFailover::IfEmpty
     }
 
+    /// Whether the master has gone on without this replica for longer than a handshake takes, since `had_data_at`.
+    pub(crate) fn is_outlived_by_master(&self) -> bool {
+        let was_brief = self.nodes[self.my_master()].data_received <= self.had_data_at + LAG_MS;
+        // A member of a group is left behind only by a stream that it cannot apply.
+        self.replication.left_behind && (self.config.is_group || !was_brief)
+    }
+
     pub(crate) fn was_in_step_at(&self, time: u64) -> bool {
         self.progress.complete_at.is_some_and(|at| time <= at + LAG_MS)
     }

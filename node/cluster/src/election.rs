@@ -228,7 +228,7 @@ impl Cluster {
     pub(crate) fn is_data_too_old(&self, now: u64) -> bool {
         let factor = self.config.replica_validity_factor;
         // A master that has made way had all data then, also if its successor fails before it has connected.
-        let is_intact = self.replication.offset > 0 && !self.replication.left_behind;
+        let is_intact = self.replication.offset > 0 && !self.is_outlived_by_master();
         let had_data_at = if is_intact { self.had_data_at } else { 0 };
         let age = now.saturating_sub(self.replication.master_last_seen.max(had_data_at));
         // Do not count the time it took to detect the failure.

@@ -229,16 +229,23 @@ fn a_restarted_master_goes_on_without_a_replica_that_has_ended_is_forgotten_or_s
 
 #[test]
 fn a_master_that_has_made_way_replaces_a_successor_that_fails_before_it_has_connected() {
-    for has_data in [true, false] {
+    for (has_data, has_answered, served_ms) in
+        [(true, false, 200), (false, false, 200), (true, true, 200), (true, true, 3000)]
+    {
         let mut net = Net::cluster(3, 3);
         net.with(0, |node, now| node.set_config(Config { replica_validity_factor: 10, ..config(0) }, now));
         net.unlinked.insert(0);
         net.ok(3, "failover");
         until(&mut net, "demotion", TIMEOUT, |net| net.nodes[0].myself().is_replica());
         net.offsets.insert(0, has_data.into());
-        net.advance(200);
+        net.left_behind.extend(has_answered.then_some(0));
+        net.advance(served_ms);
         net.kill(3);
         net.advance(2 * config(0).node_timeout);
-        assert_eq!(net.nodes[0].myself().is_master(), has_data);
+        assert_eq!(
+            net.nodes[0].myself().is_master(),
+            has_data && served_ms < 1000,
+            "{has_answered} {served_ms}"
+        );
     }
 }
