@@ -24,12 +24,12 @@ impl Cluster {
             return Err(CommandError::ForgetMyMaster);
         }
         let id = self.nodes[node].id;
-        self.remove_node(node);
         if self.config.is_group {
             self.dismiss(id, now);
         } else {
             self.bans.add(id, now + self.config.blacklist_ttl_s * 1000, now);
             self.outbox.announce_soon();
+            self.remove_node(node);
         }
         self.finish(now);
         Ok(())

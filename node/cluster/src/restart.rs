@@ -51,7 +51,7 @@ impl Cluster {
             since: now,
             next_request: now,
             next_warning: now + WRITABLE_DELAY_MS,
-            declined: BTreeSet::new(),
+            declined: self.roster().removed.clone(),
         });
         self.todo.update_state = true;
         self.finish(now);

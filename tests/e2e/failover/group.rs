@@ -404,3 +404,29 @@ fn to_remove_a_candidate_that_may_have_won_takes_another_election() {
     other.await_log("Failover election won");
     other.await_info(&["group_state:ok", "group_voters:3"]);
 }
+
+#[test]
+fn a_master_can_remove_all_others_at_once() {
+    let [master, replica, witness] = trio("");
+    master.order(&format!("GROUP REMOVE {};GROUP REMOVE {}", replica.id(), witness.id()), "+OK");
+    master.await_info(&["group_voters:1", "group_members:1", "group_state:ok"]);
+    master.expect("INCR a", ":1");
+}
+
+#[test]
+fn a_master_follows_a_member_that_was_elected_before_others_heard_of_its_removal() {
+    let [master, replica, mut witness] = trio("--synchronous-replication no");
+    master.expect("INCR a;WAIT 1 0", ":1");
+    witness.process.kill();
+    master.order(&format!("GROUP REMOVE {}", replica.id()), "+OK");
+    master.await_log("it was removed from the group");
+    master.process.freeze();
+    witness.process.restart(&[]).unwrap();
+    witness.await_info(&["group_members:3"]);
+    for member in [&replica, &witness] {
+        member.order("CONFIG SET cluster-node-timeout 1000", "+OK");
+    }
+    replica.await_lead();
+    master.process.thaw();
+    master.await_info(&["group_role:replica", "group_state:ok"]);
+}

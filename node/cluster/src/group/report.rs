@@ -1,10 +1,14 @@
 //! The fields of INFO about a group.
 
-use crate::census::Count;
 use crate::group::formation::{Contribution, PROBLEM_MS};
 use crate::health::{DownReason, State};
 use crate::node::{Flags, Node};
 use crate::state::Cluster;
+
+/// A member whose address another process has is gone, also before the node timeout.
+fn answers(node: &Node) -> bool {
+    !node.is_unreachable() && !node.flags.has(Flags::NOADDR)
+}
 
 impl Cluster {
     /// The names and values. The group `has_master` if the server knows where requests are served.
@@ -13,7 +17,7 @@ impl Cluster {
         let master = Some(&self.nodes[self.my_master()]).filter(|_| has_master);
         let address =
             |node: &Node| format!("{}:{}", node.address.ip, node.main_port(node.address.ports.tcp == 0));
-        let reachable = self.nodes.count(Count::ReachableVoters);
+        let reachable = self.nodes().filter(|node| node.is_voter() && answers(node)).count();
         let can_fail_over = reachable > self.quorum() && members.iter().any(|node| self.is_ready(node));
         let state = match () {
             () if has_master => "ok",
@@ -47,17 +51,16 @@ impl Cluster {
         match (&self.group.problem, self.state()) {
             (Some((text, at)), _) if self.clock < at + PROBLEM_MS + self.handshake_timeout() => text,
             _ if !self.is_formed() => "",
+            _ if !has_master && self.is_deadlocked() => {
+                "A replica may have won an election and does not answer. If no other takes over, send GROUP FAILOVER \
+                 TAKEOVER to this member."
+            }
             (_, State::Fail(DownReason::Minority | DownReason::Unconfirmed)) => {
                 "No majority of the voters answers."
             }
             _ if self.may_be_stale() => "Waiting for a replica that may have newer data.",
             _ if has_master => "",
-            _ if self
-                .master()
-                .is_none_or(|master| !master.is_unreachable() && !master.flags.has(Flags::NOADDR)) =>
-            {
-                "Waiting for a master to take up its role."
-            }
+            _ if self.master().is_none_or(answers) => "Waiting for a master to take up its role.",
             _ => {
                 "The master does not answer, and no replica has taken over. If none does and the master is gone for \
                  good, send GROUP FAILOVER FORCE to the best replica."

@@ -190,7 +190,8 @@ impl Cluster {
         }
         // What a voter has said may have changed since.
         let is_due = |node: &Node| {
-            !proposal.answers.contains_key(&node.id) || !proposal.is_accepted && node.is_voter()
+            (!proposal.answers.contains_key(&node.id) || !proposal.is_accepted && node.is_voter())
+                && !self.is_removed(node.id)
         };
         let is_new = proposal.answers.is_empty();
         let (to, text) =

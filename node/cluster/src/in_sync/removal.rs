@@ -9,18 +9,24 @@ use crate::node::Node;
 use crate::state::Cluster;
 
 impl Cluster {
-    /// Called on the master, which has just taken the member `id` out of its node table.
+    /// GROUP REMOVE. This master goes on listening to the member until its roster has changed, because it may need that vote
+    /// for an earlier change.
     pub(crate) fn dismiss(&mut self, id: NodeId, now: u64) {
         self.in_sync.dismissed.insert(id);
+        self.restart.iter_mut().for_each(|restart| _ = restart.declined.insert(id));
         self.review_roster(now);
     }
 
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
-        self.config.is_group && (self.roster().removed.contains(&id) || self.in_sync.dismissed.contains(&id))
+        self.config.is_group && self.roster().removed.contains(&id)
     }
 
     /// Takes such members out of the node table. A replica keeps its master until it has heard the next.
     pub(super) fn forget_removed(&mut self) {
+        // Until then one of them can win an election, and this master must be able to give way to it.
+        if self.myself().serves_slots() && self.accepted_roster() != Some(self.roster()) {
+            return;
+        }
         let master = self.nodes[self.my_master()].id;
         let is_due = |node: &Node| self.is_removed(node.id) && !node.is_myself() && node.id != master;
         self.nodes.select(is_due).into_iter().for_each(|node| self.remove_node(node));

@@ -119,7 +119,8 @@ impl Cluster {
         }
         let mut roster = self.roster().clone();
         if self.accepted_roster() == Some(&roster) {
-            if let Some(id) = roster.voters.iter().copied().find(|id| self.nodes.find(*id).is_none()) {
+            let is_out = |id: &NodeId| self.nodes.find(*id).is_none() || self.in_sync.dismissed.contains(id);
+            if let Some(id) = roster.voters.iter().copied().find(is_out) {
                 roster.voters.remove(&id);
             } else {
                 roster.voters.extend(self.nodes().find(|node| self.deserves_seat(node)).map(|node| node.id));
@@ -151,6 +152,7 @@ impl Cluster {
         let is_complete = node.offset > 0 || self.contribution_of(node) == Some(Contribution::Vote);
         // Its former ID goes first. Of two voters with one address, a later master could not tell the new one.
         !node.is_voter()
+            && !self.in_sync.dismissed.contains(&node.id)
             && self.is_on_my_side(node)
             && (node.is_myself() || is_complete)
             && !self.nodes().any(|old| old.is_voter() && node.takes_place_of(old))
@@ -168,6 +170,10 @@ impl Cluster {
             let best = self.candidates(self.me).max_by_key(|replica| self.nodes[*replica].offset);
             self.send_in_sync(best.as_slice(), kind::DEADLOCK, "");
         }
+    }
+
+    pub(crate) fn is_deadlocked(&self) -> bool {
+        self.in_sync.stuck_since.is_some() && self.own_set().is_some_and(|set| self.has_vote_against(set))
     }
 
     pub(super) fn deadlock_reported(&mut self, master: NodeIndex) -> Option<()> {
