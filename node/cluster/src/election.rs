@@ -181,7 +181,9 @@ impl Cluster {
         if let Some(epoch) = self.election.ballots.last().filter(is_won).map(|ballot| ballot.epoch) {
             self.election.forget();
             self.win_reelection(epoch, now);
-        } else if now >= self.election.due && self.nodes.count(Count::ReachableVoters) > self.quorum() {
+        } else if now >= self.election.due
+            && (self.config.is_group || self.nodes.count(Count::ReachableVoters) > self.quorum())
+        {
             let due = now + self.config.node_timeout.max(MIN_ELECTION_MS);
             self.election = Election { due, ..Election::default() };
             self.open_ballot(self.me);
@@ -379,7 +381,7 @@ impl Cluster {
         let awaited =
             self.nodes().filter(|node| node.is_voter() && !node.is_myself()).map(|node| node.id).collect();
         // The vote of a master may have passed to the node that it stands against.
-        let has_vote = self.myself().is_voter() && master != self.me;
+        let has_vote = self.myself().is_voter() && (master != self.me || self.config.is_group);
         self.election.ballots.push(Ballot {
             epoch,
             awaited,

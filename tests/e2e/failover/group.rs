@@ -376,8 +376,8 @@ fn a_removed_member_stays_out_even_with_a_newer_epoch() {
     wait_until("it has loaded its files", || {
         login(removed.process.port).line("GROUP FAILOVER TAKEOVER").text() == "OK"
     });
-    for member in [&mut master, &mut witness] {
-        member.process.restart(&[]).unwrap();
+    [&mut master, &mut witness].into_iter().for_each(|member| member.process.restart(&[]).unwrap());
+    for member in [&master, &witness] {
         removed.add(member);
         member.await_info(&["it was removed from the group", "group_members:2"]);
     }
@@ -386,23 +386,23 @@ fn a_removed_member_stays_out_even_with_a_newer_epoch() {
 }
 
 #[test]
-fn to_remove_a_candidate_that_may_have_won_takes_another_election() {
-    let [master, mut candidate, witness] = trio("--enable-debug-command yes");
-    let (other, id) = (Member::start(1, LAYOUT), candidate.id());
-    master.add(&other);
-    [&candidate, &other]
-        .iter()
-        .for_each(|member| member.await_info(&["group_voters:4", "group_in_sync_replicas:2"]));
-    // It gets no votes, but the voters cannot know that.
-    candidate.order("DEBUG DROP-CLUSTER-PACKET-FILTER 6;GROUP FAILOVER FORCE", "+OK");
-    [&master, &other, &witness].iter().for_each(|voter| voter.await_log("Failover auth granted"));
-    candidate.process.kill();
-    [&master, &other, &witness]
-        .iter()
-        .for_each(|voter| voter.order("CONFIG SET cluster-node-timeout 1000", "+OK"));
-    master.order(&format!("GROUP REMOVE {id}"), "+OK");
-    other.await_log("Failover election won");
-    other.await_info(&["group_state:ok", "group_voters:3"]);
+fn a_master_is_elected_again_before_it_goes_on_without_a_candidate_that_may_have_won() {
+    for (is_synchronous, is_removed) in [("yes", false), ("yes", true), ("no", true)] {
+        let [master, mut candidate, witness] =
+            trio(&format!("--enable-debug-command yes --synchronous-replication {is_synchronous}"));
+        let removal = format!("GROUP REMOVE {}", candidate.id());
+        master.expect("INCR a", ":1");
+        // It gets no votes, but the voters cannot know that.
+        candidate.order("DEBUG DROP-CLUSTER-PACKET-FILTER 6;GROUP FAILOVER FORCE", "+OK");
+        [&master, &witness].iter().for_each(|voter| voter.await_log("Failover auth granted"));
+        candidate.process.kill();
+        master.order("CONFIG SET cluster-node-timeout 2000", "+OK");
+        if is_removed {
+            master.order(&removal, "+OK");
+        }
+        master.await_log("Elected again");
+        wait_until("it serves", || login(master.ingress).line("GET a").text() == "1");
+    }
 }
 
 #[test]

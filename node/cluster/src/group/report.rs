@@ -51,10 +51,6 @@ impl Cluster {
         match (&self.group.problem, self.state()) {
             (Some((text, at)), _) if self.clock < at + PROBLEM_MS + self.handshake_timeout() => text,
             _ if !self.is_formed() => "",
-            _ if !has_master && self.is_deadlocked() => {
-                "A replica may have won an election and does not answer. If no other takes over, send GROUP FAILOVER \
-                 TAKEOVER to this member."
-            }
             (_, State::Fail(DownReason::Minority | DownReason::Unconfirmed)) => {
                 "No majority of the voters answers."
             }

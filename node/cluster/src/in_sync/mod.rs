@@ -63,8 +63,6 @@ mod kind {
     pub const CANDIDACY: u8 = 4;
     /// That epoch, once the sender has stored the candidacy.
     pub const WITNESSED: u8 = 5;
-    /// The sender is the master of a group, and cannot have its set accepted.
-    pub const DEADLOCK: u8 = 6;
     /// The sender is a master, and asks for a vote to replace this node, which may have won an election against it.
     pub const REELECTION: u8 = 7;
 }
@@ -173,7 +171,6 @@ impl Cluster {
         match kind {
             kind::PROPOSAL => self.proposal_received(sender, header, text),
             kind::STORED | kind::ACCEPTED => self.answer_received(sender, kind == kind::ACCEPTED, text),
-            kind::DEADLOCK => self.deadlock_reported(sender),
             kind::REELECTION => self.reelection_requested(sender, header, text),
             kind::NEWS => self.news_received(sender, text),
             kind::CANDIDACY => self.candidacy_received(sender, header, text),

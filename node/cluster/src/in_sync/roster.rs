@@ -10,9 +10,8 @@ use std::collections::BTreeSet;
 use base::{NodeId, Slot};
 
 use crate::group::{self, Contribution};
-use crate::in_sync::kind;
 use crate::in_sync::set::{InSyncSet, Version};
-use crate::node::{Node, NodeIndex};
+use crate::node::Node;
 use crate::state::Cluster;
 
 /// What the members of a group agree on. It is empty in a sharded cluster.
@@ -105,6 +104,7 @@ impl Cluster {
             return;
         }
         self.forget_removed();
+        self.note_deadlock(now);
         if !self.myself().serves_slots() || self.in_sync.is_whole.is_none() {
             return;
         }
@@ -128,7 +128,6 @@ impl Cluster {
         }
         roster.removed.extend(self.in_sync.dismissed.difference(&roster.voters));
         self.propose_roster(roster, now);
-        self.end_deadlock(now);
     }
 
     /// Whether the voters that are not known to follow this master can have elected another. It could not give way to a
@@ -156,29 +155,6 @@ impl Cluster {
             && self.is_on_my_side(node)
             && (node.is_myself() || is_complete)
             && !self.nodes().any(|old| old.is_voter() && node.takes_place_of(old))
-    }
-
-    /// Votes for a candidate that has fallen silent stay open, and no set of this master is accepted. A later election
-    /// closes them, so a replica is asked to stand.
-    fn end_deadlock(&mut self, now: u64) {
-        let is_stuck =
-            self.awaits_acceptance() && (self.config.synchronous || self.accepted_roster().is_none());
-        if !is_stuck || !self.reaches_majority() {
-            self.in_sync.stuck_since = None;
-        } else if now > *self.in_sync.stuck_since.get_or_insert(now) + 2 * self.config.node_timeout {
-            self.in_sync.stuck_since = None;
-            let best = self.candidates(self.me).max_by_key(|replica| self.nodes[*replica].offset);
-            self.send_in_sync(best.as_slice(), kind::DEADLOCK, "");
-        }
-    }
-
-    pub(crate) fn is_deadlocked(&self) -> bool {
-        self.in_sync.stuck_since.is_some() && self.own_set().is_some_and(|set| self.has_vote_against(set))
-    }
-
-    pub(super) fn deadlock_reported(&mut self, master: NodeIndex) -> Option<()> {
-        let may_stand = self.myself().master == Some(master) && self.is_willing() && !self.is_held_as_empty();
-        may_stand.then(|| self.start_forced_failover(self.clock))
     }
 
     /// Called when a set is stored whose voters differ from those before.

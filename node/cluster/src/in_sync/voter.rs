@@ -194,8 +194,7 @@ impl Cluster {
     /// Whether the master of `vote` is no longer the one that was to be replaced, and its sets are outdated.
     fn is_failover_over(&self, vote: &OpenVote, epoch: u64) -> bool {
         // A removed member may have won, and a voter that has missed its removal would pass its set on.
-        let may_have_won = self.find_node(vote.candidate).is_some()
-            || self.is_removed(vote.candidate) && self.has_in_sync_set();
+        let may_have_won = self.find_node(vote.candidate).is_some() || self.is_removed(vote.candidate);
         let (Some(master), true, Some(shard)) =
             (self.find_node(vote.master), may_have_won, self.shard_of_vote(vote, epoch))
         else {
