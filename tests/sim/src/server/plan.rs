@@ -79,6 +79,8 @@ pub enum Action {
     LoseDisk,
     /// The member of a group comes back without any file.
     Replace,
+    /// The same after GROUP REMOVE.
+    Dismiss,
     FullDisk,
     FailingDisk,
     SlowDisk,

@@ -178,7 +178,7 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Kill => _ = faults::crash(world, machine, Ending::Crash, step.length),
         Action::KillWhileForming => faults::kill_while_forming(world, step, dice).await,
         Action::PowerCut => _ = faults::crash(world, machine, Ending::PowerCut, step.length),
-        Action::LoseDisk | Action::Replace => {
+        Action::LoseDisk | Action::Replace | Action::Dismiss => {
             _ = faults::crash(world, machine, Ending::LostDisk, step.length)
         }
         Action::FullDisk | Action::FailingDisk | Action::SlowDisk => faults::disk(world, step, dice).await,

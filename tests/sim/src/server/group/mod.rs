@@ -116,7 +116,17 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
     match step.action {
         Action::Client | Action::Onlookers | Action::SlowScript => client(world, step, dice).await,
         Action::Failover => {
-            _ = world.order(Node::core(dice.below(world.setup.machines), 0), "GROUP FAILOVER").await
+            let machine = dice.below(world.setup.machines);
+            world.order(Node::core(machine, 0), "GROUP FAILOVER").await;
+            // An election is too short for other steps to meet it.
+            if dice.chance(50) {
+                kernel::sleep(dice.micros(2000, 50_000)).await;
+                let (action, length) = (
+                    dice.pick(&[Action::Stop, Action::Cut, Action::Kill]),
+                    step.length + 2 * world.setup.node_timeout,
+                );
+                play::act(world, Step { action, machine, length, ..step }, dice).await;
+            }
         }
         Action::Resync => {
             world.order(Node::ingress(machine), "DEBUG CHANGE-REPL-ID").await;
@@ -141,12 +151,32 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
                     .await;
             }
         }
-        Action::Replace => {
-            world.group.replaces.set(Some(machine));
-            faults::crash(world, machine, Ending::LostDisk, step.length);
-        }
+        Action::Replace => replace(world, step),
+        Action::Dismiss => dismiss(world, step, dice).await,
         _ => play::act(world, step, dice).await,
     }
+}
+
+fn replace(world: &World, step: Step) {
+    world.group.replaces.set(Some(step.machine));
+    faults::crash(world, step.machine, Ending::LostDisk, step.length);
+}
+
+/// Removes a replica, at times during its election. It runs on for a while, and then returns empty.
+async fn dismiss(world: &'static World, step: Step, dice: &mut Dice) {
+    let master = *in_sync(world).first().unwrap_or(&0);
+    let machine = (master + dice.between(1, world.setup.machines - 1)) % world.setup.machines;
+    let order = format!("GROUP REMOVE {}", own_id(&state_file(world, machine)).expect("it is a member"));
+    if dice.chance(60) {
+        world.order(Node::core(machine, 0), "GROUP FAILOVER").await;
+        kernel::sleep(dice.micros(1000, 100_000)).await;
+    }
+    world.order(Node::core(master, 0), order).await;
+    kernel::sleep(step.length).await;
+    while world.machines[machine].running().is_none() {
+        kernel::sleep(POLL).await;
+    }
+    replace(world, Step { machine, ..step });
 }
 
 /// A plain client, which keeps to the address of one machine.
@@ -215,6 +245,7 @@ pub async fn healed(world: &'static World) -> Result<usize, Unmet> {
             ["group_voters", "group_reachable_voters"].iter().all(|name| info.number(name) == count as i64);
         if info.field("group_state") != "ok"
             || !has_all
+            || is_master && info.number("group_members") != count as i64
             || is_master && info.text().matches("ready=1").count() != replicas
         {
             return Err((HEALS, format!("machine {machine} reports {}", info.text().replace("\r\n", " "))));
@@ -270,6 +301,16 @@ pub async fn check(world: &'static World) {
     })
     .await;
     ledger::check(&world.group.transactions.borrow(), &lists, |one| losses::loss(world, one));
+    if world
+        .history
+        .borrow()
+        .processes
+        .iter()
+        .flat_map(|process| process.log())
+        .any(|line| line.contains("Elected again"))
+    {
+        kernel::count("the master of a group is elected again");
+    }
     if world.setup.ends_with_failover {
         survive(world, &lists).await;
     }

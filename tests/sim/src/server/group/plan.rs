@@ -33,6 +33,8 @@ pub fn draw(dice: &mut Dice, is_synchronous: bool) -> Plan {
     let mut faults = Vec::from_iter((0..dice.between(1, 5)).map(|_| dice.weighted(FAULTS)));
     if setup.is_synchronous && dice.chance(12) {
         faults.insert(dice.below(faults.len()), Action::Replace);
+    } else if setup.is_synchronous && dice.chance(15) {
+        faults.insert(dice.below(faults.len()), Action::Dismiss);
     }
     for action in faults {
         let length =
