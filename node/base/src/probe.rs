@@ -151,6 +151,8 @@ marks! {
     DoubtfulMasterRefusesCommand,
     /// A manual failover waits until the replicas have confirmed all replies.
     FailoverAwaitsConfirmation,
+    /// The replica of a manual failover has no connection to this process.
+    FailoverAwaitsReplica,
     /// Clients are closed, because their replies cannot be confirmed.
     UnconfirmedRepliesAreDropped,
 

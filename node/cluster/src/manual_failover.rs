@@ -12,6 +12,8 @@
 //! A replica may win and fail before anybody has heard of that. When it returns, its epoch would replace the master and
 //! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
 
+use base::NodeId;
+
 use crate::command_error::CommandError;
 use crate::effects::Effect;
 use crate::node::{Node, NodeIndex};
@@ -178,8 +180,14 @@ impl Cluster {
     }
 
     /// Whether a replica waits for [`Cluster::clients_paused`].
+    #[inline]
     pub fn awaits_pause(&self) -> bool {
         self.manual.replica.is_some() && !self.manual.paused
+    }
+
+    /// The replica that has asked this master for a manual failover.
+    pub fn manual_successor(&self) -> Option<NodeId> {
+        self.manual.replica.map(|replica| self.nodes[replica].id)
     }
 
     /// Called when the driver has paused writing clients. `replication` has the offset after the pause.

@@ -158,7 +158,10 @@ fn advance(core: &mut Core, now: u64) {
     // The failover would close the clients whose replies are not confirmed.
     if cluster.awaits_pause()
         && member.is_paused
-        && core.shared.replication.with(|shared| shared.is_confirmed(0))
+        && core
+            .shared
+            .replication
+            .with(|shared| shared.is_confirmed(0) && shared.replicas().may_have_successor(cluster))
     {
         cluster.clients_paused(facts, now);
     }

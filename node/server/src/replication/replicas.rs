@@ -2,6 +2,7 @@
 
 use base::NodeId;
 use base::probe::{self, Mark};
+use cluster::Cluster;
 
 use crate::client::connection::Client;
 use crate::replication::senders::Attention;
@@ -288,6 +289,17 @@ impl Replicas {
     /// The newest connection of a cluster node.
     pub(super) fn of_node(&self, id: NodeId) -> Option<&Replica> {
         self.iter().filter(|replica| replica.node == Some(id)).last()
+    }
+
+    /// Whether the successor of a manual failover may be one of them, and can be told the offset. After a power failure
+    /// here, it can still take its old link for up, and would compare the offsets of two histories.
+    pub fn may_have_successor(&self, cluster: &Cluster) -> bool {
+        let successor = cluster.manual_successor();
+        let may_have = self.iter().any(|replica| replica.node.is_none() || replica.node == successor);
+        if !may_have {
+            probe::mark(Mark::FailoverAwaitsReplica);
+        }
+        may_have
     }
 
     /// Whether its node has connected again, after a failure that left this connection open.

@@ -27,7 +27,7 @@ use store::DbIndex;
 use crate::propagation::batch::DatabaseSpan;
 use crate::propagation::journal::{Journal, Journals};
 use crate::replication::demotions::Demotions;
-use crate::replication::replicas::Replica;
+use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::stream::GET_ACK;
 use crate::replication::synchronous::process::Confirmation;
 use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
@@ -343,6 +343,10 @@ impl Shared {
             Some(Some(replica)) if !replica.is_online() => "ERR FAILOVER target replica is not online.",
             _ => return Ok(()),
         }))
+    }
+
+    pub fn replicas(&self) -> &Replicas {
+        &self.stream.replicas
     }
 
     /// A replica that has the whole stream; `target` if one is given.

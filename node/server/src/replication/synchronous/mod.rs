@@ -94,7 +94,11 @@ pub fn confirm_writes(core: &mut Core) {
         process::confirm_replies(core);
     }
     let Core { cluster, replication, .. } = core;
-    if !cluster.config().synchronous && replication.synchronous.is_none() && !replication.has_lost_replies {
+    if !cluster.config().synchronous
+        && replication.synchronous.is_none()
+        && !replication.has_lost_replies
+        && !cluster.awaits_pause()
+    {
         return;
     }
     advance_confirmation(core);
@@ -283,10 +287,10 @@ pub fn give_up_lease(core: &mut Core) -> bool {
 /// Tells the successor of a manual failover at which offset this master has paused. That waits until all replies are
 /// confirmed, because the failover would close the clients of the others.
 pub fn report_pause(core: &mut Core) {
-    if is_paused(core) && !core.replication.awaits_confirmation() {
-        core.cluster.clients_paused(core.replication.facts(), core.env.bus_now());
-    } else if is_paused(core) {
-        probe::mark(Mark::FailoverAwaitsConfirmation);
+    match () {
+        () if !is_paused(core) || !core.replication.replicas().may_have_successor(&core.cluster) => {}
+        () if core.replication.awaits_confirmation() => probe::mark(Mark::FailoverAwaitsConfirmation),
+        () => core.cluster.clients_paused(core.replication.facts(), core.env.bus_now()),
     }
 }
 
