@@ -332,7 +332,11 @@ fn logs_with_a_replication_offset() {
 
 #[test]
 fn the_only_member_of_a_group() {
-    for (sample, id) in [("0.3.0/group", "20e3068c"), ("0.3.0/group-position", "5920b935")] {
+    for (sample, id) in [
+        ("0.3.0/group", "20e3068c"),
+        ("0.3.0/group-position", "5920b935"),
+        ("0.3.0/group-removed", "42252f34"),
+    ] {
         let server = open(ringmaster(1, &["--ingress-port", &free_ports(1).to_string()]), sample, &[]);
         let mut client = Client::connect(server.port);
         wait_until("it serves", || client.line("GET a").text() == "1");
