@@ -245,8 +245,10 @@ fn a_full_synchronization_does_not_begin_between_the_parts_of_a_script() {
     let (mut replica, mut caller) = (server.client_on(1), begin_straying(&server));
     let snapshot = replica.line("PSYNC ? -1").text();
     assert_eq!(next(&mut caller), ":1");
-    let offset = caller.info("master_repl_offset");
-    assert!(snapshot.ends_with(&format!(" {offset}")), "{snapshot}, but the script ends at {offset}");
+    let begin: usize = snapshot.rsplit(' ').next().unwrap().parse().unwrap();
+    let later = caller.info_number::<usize>("master_repl_offset") - begin;
+    // The first ping comes soon after the start, whatever the period.
+    assert!([0, kit::encode(&["PING"]).len()].contains(&later), "{later} bytes follow the snapshot");
 }
 
 #[test]
