@@ -287,10 +287,13 @@ pub fn give_up_lease(core: &mut Core) -> bool {
 /// Tells the successor of a manual failover at which offset this master has paused. That waits until all replies are
 /// confirmed, because the failover would close the clients of the others.
 pub fn report_pause(core: &mut Core) {
-    match () {
-        () if !is_paused(core) || !core.replication.replicas().may_have_successor(&core.cluster) => {}
-        () if core.replication.awaits_confirmation() => probe::mark(Mark::FailoverAwaitsConfirmation),
-        () => core.cluster.clients_paused(core.replication.facts(), core.env.bus_now()),
+    if !core.replication.replicas().may_have_successor(&core.cluster) {
+        return;
+    }
+    if is_paused(core) && !core.replication.awaits_confirmation() {
+        core.cluster.clients_paused(core.replication.facts(), core.env.bus_now());
+    } else if is_paused(core) {
+        probe::mark(Mark::FailoverAwaitsConfirmation);
     }
 }
 
