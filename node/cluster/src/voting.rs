@@ -147,8 +147,10 @@ impl Cluster {
         manual: bool,
     ) -> Option<u64> {
         // The pause keeps a second winner from overruling the first. There is none if the same replica asks again, if
-        // the master has a newer epoch than that vote, or if a member of a group has given up.
-        let last = self.nodes[master].vote.as_deref()?;
+        // the master has a newer epoch than that vote, or if a member of a group has given up. To replace a master that was
+        // elected again is a failover like any other.
+        let last =
+            self.nodes[master].vote.as_deref().filter(|last| last.candidate != self.nodes[master].id)?;
         let may_win = epoch < last.epoch && (!self.config.is_group || self.has_open_vote_for(last.candidate));
         let pause = self.config.node_timeout * VOTE_PAUSE;
         let end = last.at + if manual { pause.min(self.config.manual_failover_timeout) } else { pause };

@@ -402,6 +402,8 @@ fn a_master_is_elected_again_before_it_goes_on_without_a_candidate_that_may_have
         }
         master.await_log("Elected again");
         wait_until("it serves", || login(master.ingress).line("GET a").text() == "1");
+        let log = master.process.log();
+        assert!(!log.rsplit("Elected again").next().unwrap().contains("Starting a failover election"));
     }
 }
 

@@ -94,6 +94,7 @@ impl Cluster {
         self.log_notice(format!(
             "Elected again in epoch {epoch}, because my replica has failed during its election."
         ));
+        self.in_sync.stuck_since = None;
         self.stop_claiming_granted_slots();
         self.nodes[self.me].config_epoch = epoch;
         // The replica may have cast this shard's vote in any epoch so far.
