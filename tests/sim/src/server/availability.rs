@@ -14,11 +14,16 @@ use super::history::Ending;
 use super::operator::POLL;
 use super::plan::Step;
 use super::rest::healed;
+use super::setup::FIRST_PORT;
+use super::tally::NOT_REELECTED;
 use super::topology::View;
 use super::world::World;
 
 /// After this time, a health check must notice a core that does not run.
 const TIME_TO_NOTICE: Duration = Duration::from_millis(1200);
+
+/// The default of `cluster-manual-failover-timeout`.
+const TIME_TO_LAPSE: Duration = Duration::from_secs(5);
 
 /// Stalls a core of a standalone process for longer than the node timeout. A worker that was blocked must stay so,
 /// PING must wait, and the process must serve as soon as the core runs again.
@@ -60,7 +65,9 @@ pub async fn survive(world: &'static World, first: usize, faults_max: usize, dic
         .map(|turn| (first + turn) % machines)
         .find(|machine| is_dispensable(&views, *machine) && !has_empty_set(world, &views, *machine))?;
     let (process, is_killed) = (world.machines[machine].running()?, dice.chance(40));
-    let (began, limit) = (kernel::now(), time_to_fail_over(world));
+    // A move that a fault has interrupted leaves a grant, which no node shows. A successor waits until it lapses.
+    let may_have_grant = faults_max > 1 && !world.history.borrow().moves.is_empty();
+    let (began, limit) = (kernel::now(), time_to_fail_over(world) + TIME_TO_LAPSE * may_have_grant.into());
     if is_killed {
         faults::crash(world, machine, Ending::Crash, limit + 4 * POLL);
     } else {
@@ -78,16 +85,30 @@ pub async fn survive(world: &'static World, first: usize, faults_max: usize, dic
             kernel::sleep(4 * POLL).await;
         }
         if is_only_fault() {
-            checks::require(SURVIVES, kernel::now() < began + limit, || {
+            let exception = NOT_REELECTED.when(faults_max > 1 && stands_as_master(world, master.node));
+            checks::require_or(SURVIVES, kernel::now() < began + limit, exception, || {
                 format!(
                     "{limit:?} after the loss of machine {machine}, the shard of {} takes no writes",
                     master.node
                 )
             });
+            if exception.is_some() {
+                break;
+            }
         }
     }
     process.signal(Signal::Cont);
     Some(())
+}
+
+/// Whether the last election of `node` was one as a master, and is not won. The balance of roles can begin at any moment.
+fn stands_as_master(world: &World, node: Node) -> bool {
+    let log = world.machines[node.machine].running().map(|process| process.log()).unwrap_or_default();
+    let core = format!("[core {}]", node.port - FIRST_PORT);
+    let is_of_election =
+        |line: &&String| line.contains("Starting a failover election") || line.contains("Elected again");
+    let last = log.iter().filter(|line| line.contains(&core)).rfind(is_of_election);
+    last.is_some_and(|line| line.contains(":M ") && line.contains("Starting"))
 }
 
 /// Whether the masters of a machine are a minority, and all have a replica elsewhere.

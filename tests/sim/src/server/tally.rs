@@ -9,7 +9,8 @@ use kernel::count;
 
 use super::books::{Outcome, Write};
 use super::checks::{
-    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, PIPELINES, STARTS_AND_EXITS, WHOLE, WRITES_STAY,
+    CURRENT, DELETES_STAY, HEALS, Judge, KEYS_COUNT_ONCE, PIPELINES, STARTS_AND_EXITS, SURVIVES, WHOLE,
+    WRITES_STAY,
 };
 
 /// A reason for which a promise may not hold.
@@ -67,6 +68,9 @@ exceptions! {
         FOREIGN_KEY: "a script fails on an undeclared key of another node",
         CORES_APART: "* the cores of a process are replicated and fail over separately",
         PARTED: "a process loses an unsaved write, one of whose slots has moved to another process",
+    }
+    SURVIVES {
+        NOT_REELECTED: "* a synchronous replica fails during its election, and its master is not elected again",
     }
     PIPELINES {
         OVERTAKEN: "* with ingress-parallel-scripts yes, a script does not wait for other slots",
