@@ -79,6 +79,8 @@ impl Cluster {
             if node.is_myself() { self.can_take_over() } else { node.has_sent_packet && !node.is_unready };
         says_so
             && node.is_replica()
+            // The voters may still have a set without it.
+            && !self.awaits_acceptance()
             && !node.is_unreachable()
             && !node.flags.has(Flags::NOFAILOVER)
             && (!self.has_in_sync_set() || self.in_sync_replicas().contains(&node.id))
