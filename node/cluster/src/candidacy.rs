@@ -30,6 +30,9 @@ impl Cluster {
     pub fn set_replication(&mut self, replication: Replication) {
         let was_up = std::mem::replace(&mut self.replication, replication).link_up;
         self.has_live_data |= self.myself().is_replica() && replication.master_last_seen != 0;
+        if !replication.link_up {
+            self.manual.link_is_down();
+        }
         if replication.left_behind {
             self.progress = Progress::default();
         } else if let Some(master) = self.myself().master.filter(|_| replication.link_up && !was_up)

@@ -173,8 +173,9 @@ impl Cluster {
     pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, lacks_data: bool, now: u64) {
         // One that has all acknowledged writes is awaited even if it is shutting down.
         let id = self.nodes[replica].id;
-        let is_final =
-            lacks_data || !self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
+        let is_holder = self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
+        // The handover of a shutdown is declined for lack of a link, whatever data the replica has.
+        let is_final = lacks_data || !is_holder && self.leaving.is_none();
         if let Some(restart) = self.restart.as_mut().filter(|_| is_final) {
             restart.declined.insert(id);
         }

@@ -75,6 +75,11 @@ impl ManualFailover {
         self.end != 0
     }
 
+    /// Called on a replica without its stream. A restart may end the pause, and a master that is still paused repeats its offset.
+    pub(crate) fn link_is_down(&mut self) {
+        self.master_offset.take_if(|_| !self.ready);
+    }
+
     /// Whether the replica may ask for votes.
     pub(crate) fn can_start(&self, now: u64) -> bool {
         now <= self.end && self.ready

@@ -249,3 +249,30 @@ fn a_master_that_has_made_way_replaces_a_successor_that_fails_before_it_has_conn
         );
     }
 }
+
+#[test]
+fn a_shutdown_does_not_end_the_wait_of_a_master_that_has_restarted_empty() {
+    let mut net = restart_beside_a_silent_replica();
+    net.loading.insert(3);
+    net.silent.clear();
+    net.advance(3000);
+    net.with(0, |node, now| node.leave(true, now));
+    net.advance(200);
+    assert!(net.logged(0, "is unable to take over") && net.nodes[0].may_be_stale());
+}
+
+#[test]
+fn a_manual_failover_does_not_go_on_when_a_restart_has_ended_the_pause() {
+    let mut net = shards(|_| {});
+    net.offsets.insert(0, 100);
+    net.ok(3, "failover");
+    net.advance(200);
+    net.left_behind.insert(3);
+    net.kill(0);
+    net.restart(0);
+    net.advance(200);
+    net.left_behind.clear();
+    net.offsets.insert(3, 100);
+    net.advance(1000);
+    assert!(net.logged(3, "offset for paused primary") && net.nodes[3].myself().is_replica());
+}
