@@ -143,7 +143,8 @@ impl Cluster {
 
     /// Whether a member has come back without its files, and so with another ID.
     fn is_displaced(&self, old: &Node) -> bool {
-        old.is_unreachable() && self.nodes().any(|new| new.takes_place_of(old))
+        // One that was removed stays in the table for as long as `forget_removed` wants.
+        old.is_unreachable() && !self.is_removed(old.id) && self.nodes().any(|new| new.takes_place_of(old))
     }
 
     /// A new member votes once it has the data. Until then, its failure must not cost the majority.
