@@ -31,7 +31,7 @@ impl Cluster {
         let was_up = std::mem::replace(&mut self.replication, replication).link_up;
         self.has_live_data |= self.myself().is_replica() && replication.master_last_seen != 0;
         if !replication.link_up {
-            self.manual.link_is_down();
+            self.doubt_pause();
         }
         if replication.left_behind {
             self.progress = Progress::default();

@@ -65,6 +65,8 @@ pub(crate) struct ManualFailover {
     /// On the replica: whether it may start the election, because it has processed the stream up to that offset or
     /// FORCE was given.
     ready: bool,
+    /// On the replica: it is ready for the first of these reasons.
+    relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
     pub(crate) cause: Cause,
@@ -73,11 +75,6 @@ pub(crate) struct ManualFailover {
 impl ManualFailover {
     pub(crate) fn in_progress(&self) -> bool {
         self.end != 0
-    }
-
-    /// Called on a replica without its stream. A restart may end the pause, and a master that is still paused repeats its offset.
-    pub(crate) fn link_is_down(&mut self) {
-        self.master_offset.take_if(|_| !self.ready);
     }
 
     /// Whether the replica may ask for votes.
@@ -140,6 +137,7 @@ impl Cluster {
             self.election.forget();
         }
         (self.manual.end, self.manual.ready) = (now + self.config.manual_failover_timeout, true);
+        self.manual.relies_on_pause = false;
         self.todo.failover = true;
     }
 
@@ -244,10 +242,19 @@ impl Cluster {
         let is_comparable = self.replication.link_up;
         if is_comparable && self.manual.master_offset.is_some_and(|offset| self.replication.offset >= offset)
         {
-            self.manual.ready = true;
+            (self.manual.ready, self.manual.relies_on_pause) = (true, true);
             self.todo.failover = true;
             self.log_routine("All primary replication stream processed, manual failover can start.".into());
         }
+    }
+
+    /// Called on a replica without its stream. A restart may end the pause, and a master that is still paused repeats its offset.
+    pub(crate) fn doubt_pause(&mut self) {
+        // With fewer voters, no automatic failover could follow if the master has voted and ended.
+        if self.manual.relies_on_pause && self.size() > 2 {
+            (self.manual.ready, self.manual.relies_on_pause) = (false, false);
+        }
+        self.manual.master_offset.take_if(|_| !self.manual.ready);
     }
 
     /// Cancels a manual failover that timed out.

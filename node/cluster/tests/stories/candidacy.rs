@@ -276,3 +276,24 @@ fn a_manual_failover_does_not_go_on_when_a_restart_has_ended_the_pause() {
     net.advance(1000);
     assert!(net.logged(3, "offset for paused primary") && net.nodes[3].myself().is_replica());
 }
+
+#[test]
+fn a_restart_of_the_master_ends_a_manual_election_unless_that_is_forced() {
+    for is_forced in [false, true] {
+        let mut net = shards(|_| {});
+        net.silent.extend([1, 2]);
+        net.ok(3, "failover");
+        net.advance(200);
+        assert!(net.logged(3, "Starting a failover election"));
+        if is_forced {
+            net.ok(3, "failover force");
+        }
+        net.left_behind.insert(3);
+        net.kill(0);
+        net.restart(0);
+        net.advance(200);
+        net.silent.clear();
+        net.advance(3000);
+        assert_eq!(net.nodes[3].myself().is_master(), is_forced);
+    }
+}
