@@ -65,7 +65,7 @@ pub(crate) struct ManualFailover {
     /// On the replica: whether it may start the election, because it has processed the stream up to that offset or
     /// FORCE was given.
     ready: bool,
-    /// On the replica: it is ready for the first of these reasons.
+    /// On the replica: whether it is `ready` because it has reached the offset of its paused master.
     relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,

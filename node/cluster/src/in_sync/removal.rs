@@ -23,7 +23,7 @@ impl Cluster {
 
     /// Takes such members out of the node table. A replica keeps its master until it has heard the next.
     pub(super) fn forget_removed(&mut self) {
-        // Until then one of them can win an election, and this master must be able to give way to it.
+        // Until the roster is accepted, a removed member can win an election, and this master must be able to give way to it.
         if self.myself().serves_slots() && self.accepted_roster() != Some(self.roster()) {
             return;
         }

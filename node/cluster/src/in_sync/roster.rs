@@ -18,7 +18,7 @@ use crate::state::Cluster;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Roster {
     pub(crate) voters: BTreeSet<NodeId>,
-    /// See `removal`.
+    /// The former members whose packets are refused after GROUP REMOVE.
     pub(crate) removed: BTreeSet<NodeId>,
     /// The host and the port of the server from which the master takes its data.
     pub source: Option<(String, u16)>,

@@ -440,7 +440,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
         // A core that has logged nothing may still have a reply that depends on the others, or a write, as after SWAPDB.
         stream: ticket(&|_, _| needs_stream),
     };
-    // Any other may have written before it took the lock, or before it was suspended.
+    // A transaction that is not brief may have written before it took the lock or was suspended, in slots that were not noted.
     let has_noted_slots = core.coordinator.is_brief();
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);
