@@ -353,6 +353,8 @@ marks! {
     RestartAwaitsLoadingReplica,
     /// A node takes over from a restarted master to which it has never been connected.
     UnlinkedReplicaTakesOver,
+    /// A master and its replica have both restarted, and only the replica has found data.
+    OnlyReplicaHasFiles,
     /// A replica declines to replace a restarted master, whose snapshot is newer.
     ReplicaIsBehindSnapshot,
     /// A replica wins an election for which neither its master nor an operator has asked.

@@ -188,6 +188,8 @@ pub struct Node {
     pub(crate) hides_offset: bool,
     /// See [`crate::wire::message_flag::UNRANKED_DATA`].
     pub(crate) has_unranked_data: bool,
+    /// See [`crate::wire::message_flag::STORED`].
+    pub(crate) stored: Option<crate::Stored>,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
     /// The [`crate::wire::revision`] in its last packet.
@@ -253,6 +255,7 @@ impl Node {
             is_unready: false,
             hides_offset: false,
             has_unranked_data: false,
+            stored: None,
             lacks_sets: false,
             revision: 0,
             is_introduced: false,

@@ -19,6 +19,7 @@ use crate::health::WRITABLE_DELAY_MS;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::position::Position;
 use crate::state::Cluster;
+use crate::stored::Stored;
 use crate::wire::{Extension, Heartbeat, own_flag};
 
 /// Time between requests to take over, ms.
@@ -130,11 +131,20 @@ impl Cluster {
         }
         let best = replicas()
             .filter(|(_, node)| node.offset > restart.offset && !restart.declined.contains(&node.id))
-            .filter(|(_, node)| {
-                node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
-            })
+            .filter(|(_, node)| self.can_be_asked(node, now) && !self.is_last_resort(node, now))
             .max_by_key(|(_, node)| node.offset);
-        let Some((best, _)) = best else { return self.awaits_silent_replica(restart, now) };
+        let last_resort = replicas()
+            .filter(|(_, node)| self.is_last_resort(node, now) && !restart.declined.contains(&node.id))
+            .max_by_key(|(_, node)| (node.stored == Some(Stored::Loading), node.offset));
+        let [best, last_resort] = [best, last_resort].map(|replica| replica.map(|(index, _)| index));
+        if best.is_none() && self.awaits_silent_replica(restart, now) {
+            return true;
+        }
+        let Some(best) = best.or(last_resort) else { return false };
+        if self.nodes[best].stored == Some(Stored::Loading) {
+            restart.since = now;
+            return true;
+        }
         if !self.reaches_majority() {
             restart.since = now;
         }
@@ -147,11 +157,24 @@ impl Cluster {
         true
     }
 
+    fn can_be_asked(&self, node: &Node, now: u64) -> bool {
+        node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
+    }
+
+    /// Whether a replica has only its files, and this master not even that.
+    fn is_last_resort(&self, node: &Node, now: u64) -> bool {
+        self.myself().stored == Some(Stored::Nothing)
+            && matches!(node.stored, Some(Stored::Loading | Stored::Data))
+            && self.can_be_asked(node, now)
+            && !node.flags.has(Flags::NOFAILOVER)
+    }
+
     /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
     fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
         let may_be_ahead = |node: &Node| match node.offset_received {
             0 => restart.offset < i64::MAX,
             _ if !node.is_ringmaster || node.master != Some(self.me) => false,
+            _ if self.is_last_resort(node, now) => false,
             // After a power cut, it takes seconds to notice that the rest of its snapshot will not come.
             _ if node.hides_offset => restart.offset < i64::MAX,
             _ => node.offset > restart.offset,
@@ -181,17 +204,20 @@ impl Cluster {
     /// Asks the best of the replicas that have all acknowledged writes, if one answers.
     fn ask_holder(&mut self, holders: &[NodeIndex], restart: &mut Restart, now: u64) {
         let answers =
-            |holder: &NodeIndex| now <= self.nodes[*holder].data_received + self.config.node_timeout;
+            |node: &Node| node.offset_received != 0 && now <= node.data_received + self.config.node_timeout;
+        let is_intact =
+            |node: &Node| if self.config.is_group { node.is_intact() } else { node.stored.is_none() };
+        let is_loaded = |node: &Node| match self.config.is_group {
+            true => self.contribution_of(node).is_some(),
+            false => node.stored != Some(Stored::Loading),
+        };
+        let nodes = || holders.iter().map(|holder| (*holder, &self.nodes[*holder]));
         // Of those that have restarted too, the best is known only when all have loaded their files.
-        let is_loaded =
-            |holder: &NodeIndex| answers(holder) && self.contribution_of(&self.nodes[*holder]).is_some();
-        let knows_best = !self.config.is_group || holders.iter().all(is_loaded);
-        let answers = |holder: &NodeIndex| answers(holder) && (knows_best || self.nodes[*holder].is_intact());
-        let best = holders
-            .iter()
-            .copied()
-            .filter(answers)
-            .max_by_key(|holder| (self.nodes[*holder].is_intact(), self.nodes[*holder].offset));
+        let unknown = nodes().find(|(_, node)| !answers(node) || !is_loaded(node)).map(|(holder, _)| holder);
+        let best = nodes()
+            .filter(|(_, node)| answers(node) && (unknown.is_none() || is_intact(node)))
+            .max_by_key(|(_, node)| (is_intact(node), node.offset))
+            .map(|(holder, _)| holder);
         if let Some(best) = best {
             self.ask_to_take_over(best, restart, now);
         }
@@ -200,7 +226,7 @@ impl Cluster {
             self.log_warning(format!(
                 "Waiting for the in-sync replica {} to take over, because it may have acknowledged writes that were lost \
                  here. If it is gone for good, CLUSTER FORGET it.",
-                self.nodes[best.unwrap_or(holders[0])].label()
+                self.nodes[best.or(unknown).unwrap_or(holders[0])].label()
             ));
         }
     }
@@ -242,6 +268,19 @@ impl Cluster {
         self.replication.offset > 0 && may_be_newer && !is_behind
     }
 
+    /// Whether this replica has data, and its restarted `master` none.
+    fn is_only_copy(&self, master: &Node) -> bool {
+        if self.config.is_group {
+            // Only a process without data has the offset 0.
+            return master.offset == 0 && self.replication.offset > 0;
+        }
+        let is_only_copy = (master.stored, self.stored()) == (Some(Stored::Nothing), Some(Stored::Data));
+        if is_only_copy {
+            probe::mark(Mark::OnlyReplicaHasFiles);
+        }
+        is_only_copy
+    }
+
     /// Handles the request of `master`, which has restarted with older data.
     pub(crate) fn master_is_stale(
         &mut self,
@@ -254,9 +293,7 @@ impl Cluster {
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
         }
-        // In a group, only a process without data has the offset 0.
-        let is_only_copy =
-            self.config.is_group && self.nodes[master].offset == 0 && self.replication.offset > 0;
+        let is_only_copy = self.is_only_copy(&self.nodes[master]);
         let has_data = self.has_newer_data_than(&self.nodes[master], request) || is_only_copy;
         let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
@@ -266,6 +303,8 @@ impl Cluster {
         }
         let has_data = match self.in_sync.is_whole {
             _ if !self.has_in_sync_set() => has_data,
+            // The master is making it a member.
+            Some(false) if is_only_copy && self.is_willing() && !self.config.is_group => return,
             Some(false) => false,
             Some(true) if self.is_willing() => true,
             // To decline would let the master overwrite acknowledged writes.

@@ -212,6 +212,7 @@ impl Cluster {
         if full_sync {
             self.replication.offset = 0; // The offset refers to another replication history.
             (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(false), false);
+            self.nodes[self.me].stored = None;
         }
         // It can return with an epoch that it took just before it failed. After a restart, these data may be of any age.
         let predecessor = self.predecessor.take().filter(|_| self.promoted_at != 0);

@@ -12,7 +12,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::{fs, io};
 
 use base::NodeId;
-use cluster::Cluster;
+use cluster::{Cluster, Stored};
 use config::{Config, Cores, Loaded, reason};
 use recovery::{Plan, Source};
 use runtime::cpus::{self, Seat};
@@ -304,6 +304,7 @@ fn core_main(
     // is being loaded from files.
     let now_ms = core.borrow().env.now_ms();
     core.borrow_mut().loading.begin(now_ms, 0);
+    core.borrow_mut().cluster.set_stored(Stored::Loading);
     core.borrow_mut().announce_siblings();
     if let Some(cluster) = setup.group {
         group::begin(&mut core.borrow_mut(), cluster);
@@ -344,6 +345,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         let is_unranked =
             loaded == storage::Loaded::OfEarlierEpoch || facts.offset == 0 && core.data.keys().are_empty();
         core.cluster.set_replication(facts);
+        core.cluster.set_stored(loaded.stored(core));
         match () {
             // A current AOF may hold writes that no replica has got.
             () if is_current => core.cluster.log_loaded(settings::syncs_every_write(core.env.config()), now),

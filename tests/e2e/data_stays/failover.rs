@@ -249,6 +249,37 @@ fn an_aof_stays_outdated_until_the_replica_has_answered() {
 }
 
 #[test]
+fn a_master_without_files_gives_way_to_a_replica_that_has_restarted_with_a_snapshot() {
+    let (mut master, mut replica) = pair(&[]);
+    assert_eq!(ask(&replica, "SAVE"), "OK");
+    master.kill();
+    replica.kill();
+    replica.restart(&["--save", "3600 1"]).expect("it starts");
+    master.restart(&[]).expect("it starts");
+    wait_until("one of them serves", || is_master(&replica) || is_up(master.port));
+    wait_until("the key is there", || ask(&replica, "GET b") == "old");
+}
+
+#[test]
+fn a_master_that_has_saved_no_keys_does_not_get_deleted_ones_back() {
+    let (mut master, mut replica) = pair(&[]);
+    assert_eq!(ask(&replica, "SAVE"), "OK");
+    replica.kill();
+    // Its next snapshot has no replication offset.
+    master.kill();
+    master.restart(&[]).expect("it starts");
+    wait_until("the master serves", || ask(&master, "SET b new") == "OK");
+    for line in ["FLUSHALL", "SAVE"] {
+        assert_eq!(ask(&master, line), "OK");
+    }
+    master.kill();
+    replica.restart(&["--save", "3600 1"]).expect("it starts");
+    master.restart(&[]).expect("it starts");
+    wait_until("one of them serves", || is_master(&replica) || is_up(master.port));
+    assert!(!is_master(&replica));
+}
+
+#[test]
 fn the_keys_of_a_full_synchronization_count_for_the_save_points() {
     let master = ringmaster(1, &["--bootstrap", "yes", "--repl-diskless-sync-delay", "0"]);
     master.connect_when_ok().line("SET a 1");

@@ -92,6 +92,8 @@ pub mod message_flag {
     pub const HIDES_OFFSET: u8 = 128;
     /// Likewise: see [`crate::Cluster::unranked_data_loaded`].
     pub const UNRANKED_DATA: u8 = 64;
+    /// Likewise: two bits for a [`crate::Stored`].
+    pub const STORED: u8 = 48;
 }
 
 /// Flags in a byte that Redis and Valkey leave unused.

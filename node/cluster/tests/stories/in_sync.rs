@@ -1,6 +1,6 @@
 //! The in-sync set of `synchronous-replication`: who is elected, and when a master may go on without a replica.
 
-use cluster::{Cluster, Config, Protection, Random};
+use cluster::{Cluster, Config, Protection, Random, Stored};
 
 use crate::kit::{Net, config};
 
@@ -313,6 +313,31 @@ fn a_member_that_has_restarted_from_its_aof_takes_over_only_from_a_master_withou
         net.advance(10_000);
         assert_eq!([0, 3].map(|i| is_master(&net, i)), [master_has_aof, !master_has_aof]);
     }
+}
+
+#[test]
+fn the_files_of_any_replica_are_better_than_none() {
+    for (members, of_master) in [(&[3][..], Stored::Nothing), (&[], Stored::Nothing), (&[3], Stored::Data)] {
+        let mut net = cluster(3, members);
+        net.restart_with(&[(3, Stored::Data), (0, of_master)]);
+        net.advance(10_000);
+        assert_eq!(is_master(&net, 3), of_master == Stored::Nothing, "{members:?}");
+        assert!(!net.nodes[0].may_be_stale());
+    }
+}
+
+#[test]
+fn a_member_that_has_restarted_does_not_take_the_place_of_one_that_is_silent() {
+    let mut net = cluster(4, &[3, 6]);
+    net.silent.insert(6);
+    net.left_behind.insert(6);
+    net.restart_with(&[(3, Stored::Data), (0, Stored::Nothing)]);
+    net.with(3, |node, now| node.log_loaded(false, now));
+    net.advance(10_000);
+    assert!(net.nodes[0].may_be_stale() && !is_master(&net, 3));
+    net.silent.clear();
+    net.advance(5000);
+    assert!(is_master(&net, 6));
 }
 
 #[test]

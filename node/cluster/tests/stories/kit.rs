@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{NodeId, Slot};
 use cluster::{
     Client, Cluster, CommandError, Config, ConnectFailure, Effect, Keys, LinkId, Random, Replication, Reply,
+    Stored,
 };
 
 /// An empty keyspace.
@@ -209,6 +210,18 @@ impl Net {
             self.nodes[other].link_closed(link, self.now);
         }
         self.settle();
+    }
+
+    /// Kills nodes, and starts them with files that have no replication offset.
+    pub fn restart_with(&mut self, files: &[(usize, Stored)]) {
+        files.iter().for_each(|(i, _)| self.kill(*i));
+        for &(i, stored) in files {
+            self.unlinked.insert(i);
+            self.offsets.insert(i, 0);
+            self.restart(i);
+            self.nodes[i].set_stored(stored);
+            self.with(i, |node, now| node.snapshot_loaded(0, now));
+        }
     }
 
     /// Starts a killed process again, with its `nodes.conf`.

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use base::probe::{self, Mark};
-use cluster::Position;
+use cluster::{Position, Stored};
 use config::MismatchedFiles;
 use recovery::Source;
 use recovery::dumps::read_field;
@@ -31,6 +31,22 @@ pub enum Loaded {
     AtOffset,
     /// The node may have been a replica since it has saved it. After a full synchronization, offsets count another history.
     OfEarlierEpoch,
+    /// There was no file, or an outdated AOF.
+    OfUnknownAge,
+}
+
+impl Loaded {
+    /// What the core tells its shard about these data.
+    pub fn stored(self, core: &Core) -> Stored {
+        let config = &core.env.config().persistence;
+        let has_keys = !core.data.keys().are_empty();
+        let has_data = match core.cluster.myself().is_master() {
+            true => has_keys || matches!(self, Loaded::Current | Loaded::AtOffset),
+            // A cache without persistence must not get the keys of some leftover file.
+            false => has_keys && (config.appendonly || !config.save.is_empty()),
+        };
+        if has_data { Stored::Data } else { Stored::Nothing }
+    }
 }
 
 /// Loads the files of a core. Ends the process if one cannot be used.
@@ -42,7 +58,7 @@ pub async fn load_data(core: &RefCell<Core>, source: Source) -> Loaded {
     note_saved_position(&mut core.borrow_mut(), reads_aof);
     let loaded = if reads_aof {
         load_aof(core).await.unwrap_or_else(|sentence| fatal(&sentence));
-        Loaded::AtOffset
+        Loaded::OfUnknownAge
     } else {
         load_rdb_file(core).await
     };
@@ -90,7 +106,7 @@ async fn rewrite_aof(core: &RefCell<Core>) {
 async fn load_rdb_file(core: &RefCell<Core>) -> Loaded {
     core.borrow_mut().saves.is_loaded = true;
     let path = rdb_file(&core.borrow().env);
-    let Some(file) = read_file(core, &path, None).await else { return Loaded::AtOffset };
+    let Some(file) = read_file(core, &path, None).await else { return Loaded::OfUnknownAge };
     let core = &mut *core.borrow_mut();
     let (db, position) = (file.staged().stream_db(), file.staged().replication_position());
     let is_inexact = file.staged().is_inexact();
