@@ -153,6 +153,8 @@ marks! {
     FailoverAwaitsConfirmation,
     /// The replica of a manual failover has no connection to this process.
     FailoverAwaitsReplica,
+    /// A master that shuts down asks a replica again, which has caught up meanwhile.
+    ShutdownAwaitsReplica,
     /// Clients are closed, because their replies cannot be confirmed.
     UnconfirmedRepliesAreDropped,
 

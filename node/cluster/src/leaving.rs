@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::manual_failover::Cause;
 use crate::node::{Flags, Node, NodeIndex};
@@ -21,6 +22,8 @@ use crate::wire::{Body, own_flag};
 
 /// How long a replica has to answer before another one is asked, ms.
 const ANSWER_MS: u64 = 1000;
+/// How long a replica has to connect again if no other one is ready, ms. It tries once a second.
+const RECONNECT_MS: u64 = 2500;
 
 /// The processes that have a replica of some master, and whether that replica is ready to take over.
 pub(crate) type Successors = BTreeMap<ProcessId, bool>;
@@ -28,7 +31,10 @@ pub(crate) type Successors = BTreeMap<ProcessId, bool>;
 /// The search for a successor.
 #[derive(Debug, Default)]
 pub(crate) struct Leaving {
+    since: u64,
     asked: Vec<NodeId>,
+    /// Those of them that are asked again if they catch up in time.
+    lagging: Vec<NodeId>,
     /// The replica that was asked last, and when; `None` if none is left.
     successor: Option<(NodeId, u64)>,
 }
@@ -37,7 +43,7 @@ impl Cluster {
     /// Announces the end of the process: from now on this node stands for no election. With `fail_over`, a master asks
     /// a replica to take over.
     pub fn leave(&mut self, fail_over: bool, now: u64) {
-        self.leaving = Some(Leaving::default());
+        self.leaving = Some(Leaving { since: now, ..Leaving::default() });
         if let Some(master) = self.myself().master.filter(|_| self.manual.in_progress()) {
             self.reset_manual_failover();
             self.election.forget();
@@ -55,7 +61,8 @@ impl Cluster {
 
     /// Whether this node is still a master, and a replica may yet take over.
     pub fn awaits_successor(&self) -> bool {
-        self.successor().is_some() && self.reaches_majority()
+        let has_lagging = self.leaving.as_ref().is_some_and(|leaving| !leaving.lagging.is_empty());
+        (self.successor().is_some() || has_lagging && self.myself().is_master()) && self.reaches_majority()
     }
 
     fn successor(&self) -> Option<(NodeId, u64)> {
@@ -140,10 +147,25 @@ impl Cluster {
 
     /// Called at every tick: turns to the next replica if the one that was asked is gone or silent.
     pub(crate) fn check_successor(&mut self, now: u64) {
-        let Some((id, asked)) = self.successor() else { return };
+        let Some((id, asked)) = self.successor() else { return self.check_lagging(now) };
         let is_gone = !self.find_node(id).is_some_and(|node| self.can_succeed(node, now));
         let is_silent = !self.manual.in_progress() && now >= asked + ANSWER_MS;
         if is_gone || (is_silent && self.next_successor(now).is_some()) {
+            self.ask_next_successor(now);
+        }
+    }
+
+    fn check_lagging(&mut self, now: u64) {
+        let Some(mut leaving) = self.leaving.take() else { return };
+        let is_in_time = now < leaving.since + RECONNECT_MS && self.myself().is_master();
+        let present = |id: &NodeId| self.find_node(*id).filter(|node| self.can_succeed(node, now));
+        leaving.lagging.retain(|id| is_in_time && present(id).is_some());
+        let ready =
+            leaving.lagging.extract_if(.., |id| present(id).is_some_and(|node| !node.is_unready)).next();
+        leaving.asked.retain(|id| Some(*id) != ready);
+        self.leaving = Some(leaving);
+        if ready.is_some() {
+            probe::mark(Mark::ShutdownAwaitsReplica);
             self.ask_next_successor(now);
         }
     }
@@ -165,22 +187,26 @@ impl Cluster {
 
     fn decline(&mut self, master: NodeIndex, now: u64) {
         if self.nodes[master].is_ringmaster {
-            self.send_flagged_pong(&[master], own_flag::DECLINES, &[], now);
+            let not_yet = u8::from(self.is_willing()) * own_flag::NOT_YET;
+            self.send_flagged_pong(&[master], own_flag::DECLINES | not_yet, &[], now);
         }
     }
 
     /// Handles the word of `replica` that it will not take over.
-    pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, lacks_data: bool, now: u64) {
+    pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, flags: u8, now: u64) {
         // One that has all acknowledged writes is awaited even if it is shutting down.
         let id = self.nodes[replica].id;
         let is_holder = self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
         // The handover of a shutdown is declined for lack of a link, whatever data the replica has.
-        let is_final = lacks_data || !is_holder && self.leaving.is_none();
+        let is_final = flags & own_flag::STALE != 0 || !is_holder && self.leaving.is_none();
         if let Some(restart) = self.restart.as_mut().filter(|_| is_final) {
             restart.declined.insert(id);
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {
             self.log_notice(format!("Replica {} is unable to take over.", self.nodes[replica].label()));
+            if let Some(leaving) = self.leaving.as_mut().filter(|_| flags & own_flag::NOT_YET != 0) {
+                leaving.lagging.push(id);
+            }
             self.ask_next_successor(now);
         }
     }

@@ -170,6 +170,8 @@ impl Cluster {
         self.manual.is_optional = header.own_flags & own_flag::OPTIONAL != 0 && !self.manual.in_progress();
         // A pause in force goes on: a replica may have its offset already, and would lose any later write.
         self.manual.end = now + self.config.manual_failover_timeout;
+        // Whether the offset means anything to another replica is for the driver to say.
+        self.manual.paused &= self.manual.replica == Some(sender);
         (self.manual.replica, self.manual.inquiries) = (Some(sender), (0, 0));
         let until = now + self.config.manual_failover_timeout * PAUSE_FACTOR;
         self.effects.push_back(Effect::PauseClients { until });
@@ -188,9 +190,11 @@ impl Cluster {
         self.manual.replica.is_some() && !self.manual.paused
     }
 
-    /// The replica that has asked this master for a manual failover.
-    pub fn manual_successor(&self) -> Option<NodeId> {
-        self.manual.replica.map(|replica| self.nodes[replica].id)
+    /// Whether a replica that has told this ID in its handshake may be the one that has asked for a manual failover. All
+    /// servers that keep in-sync sets tell theirs.
+    pub fn may_be_successor(&self, id: Option<NodeId>) -> bool {
+        let successor = self.manual.replica.map(|replica| &self.nodes[replica]);
+        successor.is_some_and(|node| id.map_or(node.lacks_sets, |id| id == node.id))
     }
 
     /// Called when the driver has paused writing clients. `replication` has the offset after the pause.

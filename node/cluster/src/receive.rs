@@ -273,7 +273,7 @@ impl Cluster {
             self.master_is_stale(sender, flags & own_flag::NO_AOF != 0, beat, now);
         }
         if flags & own_flag::DECLINES != 0 && via != Source::Relay {
-            self.takeover_declined(sender, flags & own_flag::STALE != 0, now);
+            self.takeover_declined(sender, flags, now);
         }
     }
 

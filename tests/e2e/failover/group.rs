@@ -432,3 +432,24 @@ fn a_master_follows_a_member_that_was_elected_before_others_heard_of_its_removal
     master.process.thaw();
     master.await_info(&["group_role:replica", "group_state:ok"]);
 }
+
+#[test]
+fn a_handover_waits_for_a_replica_that_is_reconnecting() {
+    for is_shutdown in [false, true] {
+        let [master, replica, _witness] = trio("--synchronous-replication no");
+        master.expect("INCR a;WAIT 1 0", ":1");
+        replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+        master.expect("CLIENT KILL TYPE replica;INCR a", ":2");
+        replica.await_info(&["group_can_fail_over:0"]);
+        if is_shutdown {
+            master.process.terminate();
+            master.await_log("is unable to take over");
+        } else {
+            replica.order("GROUP FAILOVER", "+OK");
+            master.await_log("Manual failover requested");
+        }
+        replica.order("CONFIG SET masteruser default masterauth word", "+OK");
+        replica.await_lead();
+        replica.expect("GET a", "2");
+    }
+}

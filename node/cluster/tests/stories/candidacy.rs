@@ -324,3 +324,28 @@ fn a_replica_that_kept_running_is_preferred_to_files_with_any_offset() {
     net.advance(5000);
     assert_eq!([3, 6].map(|i| net.nodes[i].myself().is_master()), [false, true]);
 }
+
+#[test]
+fn a_shutdown_waits_a_moment_for_a_replica_that_is_reconnecting() {
+    for is_back in [true, false] {
+        let mut net = shards(|_| {});
+        net.left_behind.insert(3);
+        net.advance(100);
+        net.with(0, |node, now| node.leave(true, now));
+        net.advance(1000);
+        assert!(net.nodes[0].awaits_successor() && !net.nodes[0].is_failing_over());
+        net.left_behind.retain(|_| !is_back);
+        net.advance(1700);
+        assert!(!net.nodes[0].awaits_successor());
+        assert_eq!(net.nodes[3].myself().is_master(), is_back);
+    }
+}
+
+#[test]
+fn a_replica_without_an_id_does_not_pass_for_the_successor() {
+    let mut net = shards(|_| {});
+    net.offsets.insert(0, 100);
+    net.ok(3, "failover");
+    let ids = [Some(net.id(3)), Some(net.id(4)), None];
+    assert_eq!(ids.map(|id| net.nodes[0].may_be_successor(id)), [true, false, false]);
+}

@@ -131,7 +131,8 @@ fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scop
     let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
     if wants_all && is_whole(&core.cluster) {
         let refusal = core.replication.process.with(|shared| match &shared.source {
-            _ if shared.failover.is_some() => Some(FAILING_OVER),
+            // The handover of a group waits for its successor to connect.
+            _ if shared.failover.is_some() && !replica.is_member => Some(FAILING_OVER),
             Some(source) if !source.master.link.is_up() => Some(NO_MASTER_LINK),
             _ => None,
         });

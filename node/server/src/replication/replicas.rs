@@ -294,8 +294,7 @@ impl Replicas {
     /// Whether the successor of a manual failover may be one of them, and can be told the offset. After a power failure
     /// here, it can still take its old link for up, and would compare the offsets of two histories.
     pub fn may_have_successor(&self, cluster: &Cluster) -> bool {
-        let successor = cluster.manual_successor();
-        let may_have = self.iter().any(|replica| replica.node.is_none() || replica.node == successor);
+        let may_have = self.iter().any(|replica| cluster.may_be_successor(replica.node));
         if !may_have {
             probe::mark(Mark::FailoverAwaitsReplica);
         }
