@@ -11,6 +11,7 @@ use super::{Argument, Reader, Role, Table, Target, UNKNOWN, UNKNOWNS, Value};
 pub(super) struct Closure<'t, 'a> {
     tokens: &'t [Token<'a>],
     locals: Vec<(&'a str, Value<'a>)>,
+    is_method: bool,
 }
 
 impl<'a> Reader<'_, 'a> {
@@ -26,8 +27,8 @@ impl<'a> Reader<'_, 'a> {
             }
         }
         self.fuel = self.fuel.checked_sub(self.locals.len())?;
-        let locals = self.locals.iter().copied().chain(is_method.then_some(("self", UNKNOWN))).collect();
-        self.closures.push(Closure { tokens: &start[..start.len() - self.rest.len()], locals });
+        let locals = self.locals.clone();
+        self.closures.push(Closure { tokens: &start[..start.len() - self.rest.len()], locals, is_method });
         Some(Value::Closure(self.closures.len() - 1))
     }
 
@@ -36,8 +37,12 @@ impl<'a> Reader<'_, 'a> {
         let name = self.name()?;
         let (mut target, mut is_method) = (Target::Variable(name), false);
         while self.peek() != Symbol("(") {
-            (target, is_method) = (Target::FieldOf(self.variable(name)?), self.next() == Symbol(":"));
-            self.name()?;
+            let table = match target {
+                Target::FieldOf(table, name) => self.field(table, name)?,
+                _ => self.variable(name)?,
+            };
+            is_method = self.next() == Symbol(":");
+            target = Target::FieldOf(table, self.name()?);
         }
         let function = self.define(is_method)?;
         self.store(target, function)
@@ -56,7 +61,10 @@ impl<'a> Reader<'_, 'a> {
             (Value::Tostring, [Value::Plain(Argument::Key(Some(number)))]) => {
                 return Some(Value::Plain(Argument::KeyOrUnknown(*number)));
             }
-            (Value::Inspect | Value::Tostring, [Value::Table(..), others @ ..] | others) => {
+            (
+                Value::Inspect | Value::Tostring,
+                [Value::Table(..) | Value::Record(_), others @ ..] | others,
+            ) => {
                 return self.escape_all(others);
             }
             (Value::Assert, [value @ Value::Plain(_)]) => return Some(*value),
@@ -108,11 +116,14 @@ impl<'a> Reader<'_, 'a> {
             return Some(());
         }
         self.entered.push(entry);
-        let Closure { tokens, locals } = self.closures[closure].clone();
+        let Closure { tokens, locals, is_method } = self.closures[closure].clone();
         self.fuel = self.fuel.checked_sub(tokens.len() + locals.len())?;
         let caller = (mem::replace(&mut self.rest, tokens), mem::replace(&mut self.locals, locals));
         self.expect(Symbol("("))?;
-        for place in 0.. {
+        if is_method {
+            self.declare("self", Value::at(arguments, 0)?)?;
+        }
+        for place in usize::from(is_method).. {
             match self.next() {
                 Symbol(")") => break,
                 Word(name) => self.declare(name, Value::at(arguments, place)?)?,

@@ -51,20 +51,29 @@ impl<'a> Reader<'_, 'a> {
 
     pub(super) fn table(&mut self) -> Option<Value<'a>> {
         let (site, mut elements, mut is_list) = (self.rest.as_ptr().addr(), Vec::new(), true);
+        let mut names = Vec::new();
         self.expect(Symbol("{"))?;
         while !self.skip(Symbol("}")) {
             if self.skip(Symbol("[")) {
                 self.index()?;
                 self.expect(Symbol("="))?;
                 is_list = false;
-            } else if let [Word(_), Symbol("="), rest @ ..] = self.rest {
+            } else if let [Word(name), Symbol("="), rest @ ..] = self.rest {
+                names.push(*name);
                 (self.rest, is_list) = (rest, false);
             }
             elements.push(self.expression()?);
             let _ = self.skip(Symbol(",")) || self.skip(Symbol(";"));
         }
-        let elements = self.flatten(&elements)?;
         let is_key = |element: &Value<'_>| matches!(element.if_any(), Value::Plain(Key(_) | Keys));
+        let may_be_record =
+            self.follows_records && names.len() == elements.len() && !self.widened.contains_key(&site);
+        if may_be_record
+            && (self.outlives_call() || self.records.contains(&site) || !elements.iter().all(is_key))
+        {
+            return self.record(site, &names, &elements);
+        }
+        let elements = self.flatten(&elements)?;
         let is_followed = is_list && elements.iter().any(is_key);
         Some(match self.widened.get(&site) {
             None if elements.is_empty() && !self.outlives_call() => Value::Table(Table::Collected, site),

@@ -8,12 +8,13 @@
 
 mod functions;
 mod lists;
+mod records;
 #[cfg(test)]
 mod tests;
 mod tokens;
 mod values;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
 use tokens::Token::{self, End, Number, Symbol, Text, Word};
@@ -59,24 +60,39 @@ const READINGS_MAX: usize = 64;
 /// The outline of a script, or of one `function` of a library; `None` if it cannot be told for certain.
 pub(crate) fn read<'a>(code: &'a [u8], function: Option<&'a str>) -> Option<Outline<'a>> {
     let tokens = tokens::tokens(code)?;
+    // The functions in a record are read at each call, which can take too long.
+    read_tokens(&tokens, function, true).or_else(|| read_tokens(&tokens, function, false))
+}
+
+fn read_tokens<'a>(
+    tokens: &[Token<'a>],
+    function: Option<&'a str>,
+    follows_records: bool,
+) -> Option<Outline<'a>> {
     let (mut widened, mut fuel) = (BTreeMap::new(), (tokens.len() + 1) * READINGS_MAX);
+    let mut records = BTreeSet::new();
     loop {
         let mut reader = Reader {
-            rest: &tokens,
+            rest: tokens,
+            follows_records,
             wanted: function,
             role: if function.is_some() { Role::Loading } else { Role::Called },
             fuel: fuel.checked_sub(tokens.len())?,
             widened,
+            records: records.clone(),
             ..Reader::default()
         };
         reader.block()?;
         reader.expect(End)?;
         reader.enter_escaped()?;
-        if !reader.has_widened {
+        if reader.records != records {
+            // This reading has lost track of whatever came near them.
+            reader.widened.clear();
+        } else if !reader.has_widened {
             let Reader { calls, discarded, may_last, .. } = reader;
             return Some(Outline { calls, discarded, ends_soon: !may_last });
         }
-        (widened, fuel) = (reader.widened, reader.fuel);
+        (widened, records, fuel) = (reader.widened, reader.records, reader.fuel);
     }
 }
 
@@ -97,7 +113,8 @@ enum Role {
 /// What an assignment changes.
 enum Target<'a> {
     Variable(&'a str),
-    FieldOf(Value<'a>),
+    FieldOf(Value<'a>, &'a str),
+    ElementOf(Value<'a>),
     /// The place behind the last element.
     EndOf(Value<'a>),
 }
@@ -120,6 +137,10 @@ struct Reader<'t, 'a> {
     /// The closures that may be called from anywhere, and are still to be read.
     escaped: Vec<usize>,
     lists: Vec<Vec<Value<'a>>>,
+    follows_records: bool,
+    /// The tables that begin empty and have turned out to be records.
+    records: BTreeSet<Site>,
+    fields: BTreeMap<(Site, &'a str), Value<'a>>,
     widened: BTreeMap<Site, Value<'a>>,
     has_widened: bool,
     /// The function to read, if the code is a library.
@@ -250,7 +271,8 @@ impl<'a> Reader<'_, 'a> {
     fn store(&mut self, target: Target<'a>, value: Value<'a>) -> Option<()> {
         match target {
             Target::Variable(name) => self.assign(name, value),
-            Target::FieldOf(table) => self.insert(table, value),
+            Target::FieldOf(table, name) => self.set_field(table, name, value),
+            Target::ElementOf(table) => self.insert(table, value),
             Target::EndOf(table) => self.append(table, value),
         }
     }
@@ -378,7 +400,7 @@ impl<'a> Reader<'_, 'a> {
             Symbol("(") => {
                 let inner = self.expression()?;
                 self.expect(Symbol(")"))?;
-                (inner.first()?, Target::FieldOf(UNKNOWN))
+                (inner.first()?, Target::ElementOf(UNKNOWN))
             }
             Word(name) if self.skip_end_of(name) => {
                 return Some((UNKNOWN, Target::EndOf(self.variable(name)?)));
@@ -388,34 +410,28 @@ impl<'a> Reader<'_, 'a> {
         };
         loop {
             let before = value;
-            value = if self.skip(Symbol(".")) {
-                match (value, self.name()?) {
-                    (Value::Redis, "call" | "pcall") => Value::RedisCall,
-                    (Value::Redis, "register_function") => Value::RegisterFunction,
-                    (Value::Redis, _) => UNKNOWN,
-                    (Value::Table(table, _), _) => table.element(UNKNOWN),
-                    (Value::TableLibrary, "getn") => Value::Getn,
-                    (Value::TableLibrary, "insert") => Value::Insert,
-                    (Value::TableLibrary, "remove") => Value::Remove,
-                    (Value::TableLibrary, "concat") | (Value::JsonLibrary, "encode") => Value::Inspect,
-                    // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
-                    (Value::TableLibrary, "unpack") => Value::Unpack,
-                    _ => self.escape_all(&[value])?,
-                }
-            } else if self.skip(Symbol("[")) {
+            if self.skip(Symbol(".")) {
+                let name = self.name()?;
+                // To read it would declare it as nil.
+                value = if self.peek() == Symbol("=") { UNKNOWN } else { self.field(before, name)? };
+                target = Target::FieldOf(before, name);
+                continue;
+            }
+            value = if self.skip(Symbol("[")) {
                 match (value, self.index()?) {
                     (Value::Table(table, _), index) => table.element(index),
                     _ => self.escape_all(&[value])?,
                 }
             } else if self.skip(Symbol(":")) {
-                self.escape(value).and(self.name())?;
-                self.call(UNKNOWN)?
+                let name = self.name()?;
+                let method = self.field(value, name)?;
+                self.call(method, &[value.first()?])?
             } else if matches!(self.peek(), Symbol("(" | "{") | Text(_)) {
-                self.call(value)?
+                self.call(value, &[])?
             } else {
                 return Some((value, target));
             };
-            target = Target::FieldOf(before);
+            target = Target::ElementOf(before);
         }
     }
 
@@ -441,9 +457,9 @@ impl<'a> Reader<'_, 'a> {
         })
     }
 
-    /// The arguments of a call of `function`. Returns its results.
-    fn call(&mut self, function: Value<'a>) -> Option<Value<'a>> {
-        if function == Value::RegisterFunction {
+    /// The arguments of a call of `function`, which follow the `object` of a method. Returns its results.
+    fn call(&mut self, function: Value<'a>, object: &[Value<'a>]) -> Option<Value<'a>> {
+        if function == Value::RegisterFunction && object.is_empty() {
             return self.registration().map(|()| UNKNOWNS);
         }
         let values = match self.rest {
@@ -459,6 +475,6 @@ impl<'a> Reader<'_, 'a> {
             }
             _ => vec![self.operand()?],
         };
-        self.apply(function, &values)
+        self.apply(function, &[object, &values].concat())
     }
 }

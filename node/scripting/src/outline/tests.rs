@@ -50,7 +50,7 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
         ("local k = table.remove(KEYS, 1) redis.call('sunionstore', k, unpack(KEYS))", "sunionstore K K*"),
         ("table.remove(ARGV, 1) redis.call('set', KEYS[table.getn(KEYS)], ARGV[1])", "set K ?"),
         (
-            "local f, t = nil, {} function f() t.g() end function t.g() redis.call('ttl', KEYS[1]) end",
+            "local f, t = nil, {} function f() t.g() end function t.g() redis.call('ttl', KEYS[1]) end f()",
             "ttl K",
         ),
         ("local f = function() end and redis.call f('get', 'x')", "get x"),
@@ -195,6 +195,57 @@ fn a_list_keeps_the_places_that_nothing_can_overwrite() {
 }
 
 #[test]
+fn keys_and_functions_are_followed_through_the_fields_of_a_table() {
+    for code in [
+        "local job = {key = keys[1], ttl = 5} job.ttl = job.ttl + 1 redis.call('get', job.key)",
+        "local job = {} job.key = keys[1] job.ttl = 5 redis.call('get', job.key)",
+        "local job = {names = keys, more = {}} redis.call('get', job.names[1])",
+        "local job = {key = keys[1], n = 1} function job:run() M.get(self.key) end job:run()",
+        "M.get(keys[1])",
+        "M:twice(keys)",
+        "M.inner.get(keys[1])",
+        "M.count = (M.count or 0) + 1 M.twice(M, keys)",
+    ] {
+        let helpers = "local M = {} M.inner = {}
+            function M:twice(keys) return self.get(keys[1]) end
+            M.get = function(key) return redis.call('get', key) end
+            function M.inner.get(key) return M.get(key) end";
+        let library = format!("{helpers} redis.register_function('f', function(keys) {code} end)");
+        assert_eq!(outline_of(&library, Some("f")).as_deref(), Some("get K"), "{code}");
+        assert_eq!(
+            outline(&format!("{helpers} local keys = KEYS {code}")).as_deref(),
+            Some("get K"),
+            "{code}"
+        );
+    }
+}
+
+#[test]
+fn a_field_that_may_have_changed_is_no_key() {
+    for code in [
+        "t.key = 'x'",
+        "t.key, t.n = 'x', 1",
+        "t['key'] = 'x'",
+        "rawset(t, 'key', 'x')",
+        "t.key = nil setmetatable(t, {__index = {key = 'x'}})",
+        "local u = {inner = t} u.inner.key = 'x'",
+        "local u = {inner = t} for _, it in pairs(u) do it.key = 'x' end",
+        "local u = ARGV[1] and t or {} u.key = 'x'",
+        "t = {key = 'x'}",
+        "function t:change() self.key = 'x' end t:change()",
+        "t.set = rawset t:set('key', 'x')",
+        "local function f(...) (...).key = 'x' end f(t)",
+        "local function f() return t end f().key = 'x'",
+        "local u = {f = function() t.key = 'x' end} u[ARGV[1]]()",
+        "local u = {n = 1} while true do pcall(u.f) u.f = function() t.key = 'x' end end",
+    ] {
+        let code =
+            format!("local t = {{key = KEYS[1], n = 1}} while true do redis.call('get', t.key); {code} end");
+        assert_eq!(outline(&code).as_deref(), Some("get ?"), "{code}");
+    }
+}
+
+#[test]
 fn further_arguments_keep_their_places() {
     for (arguments, expected) in [
         ("1, KEYS[1], 'x'", "del K x"),
@@ -255,6 +306,10 @@ fn what_a_library_keeps_between_calls_is_no_key() {
         ("kept = kept or function() redis.call('get', keys[1]) end kept()", ""),
         ("table.insert(all, keys[1]) redis.call('get', all[1])", ""),
         ("local t = {} t[1] = keys[1] kept = kept or t redis.call('get', kept[1])", ""),
+        ("if keys[2] then all.key = keys[1] end redis.call('get', all.key)", ""),
+        ("if keys[2] then all.job = {key = keys[1], n = 1} end redis.call('get', all.job.key)", ""),
+        ("if keys[2] then function all.f() redis.call('get', keys[1]) end end all.f()", ""),
+        ("redis.call('get', all.key)", "all.key = keys[1]"),
         ("kept()", "kept = function() redis.call('get', keys[1]) end"),
         ("help(keys) redis.call('get', keys[1])", "help = function(t) t[1] = 'x' end"),
     ] {

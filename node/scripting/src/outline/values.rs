@@ -5,6 +5,7 @@
 //! statements run does not matter.
 
 use super::Argument::{self, Key, Keys, Literal, Unknown, Unknowns};
+use super::records::Record;
 use super::{Reader, Role};
 
 /// Identifies the place in the text that declares a variable or creates a table.
@@ -27,6 +28,7 @@ pub(super) enum Value<'a> {
     /// The length of KEYS or of ARGV.
     Length,
     Table(Table, Site),
+    Record(Record),
     /// What `ipairs` or `pairs` returns for such a table.
     Loop(Table),
     Redis,
@@ -121,7 +123,7 @@ impl<'a> Reader<'_, 'a> {
             Value::Several(_) => return Some(Unknowns),
             Value::Positive(number) => return Some(Argument::Integer(number)),
             Value::Redis | Value::RedisCall | Value::RegisterFunction | Value::Loop(_) => return None,
-            Value::Table(_, site) => self.widen(site, UNKNOWN)?,
+            Value::Table(_, site) | Value::Record(Record { site, .. }) => self.widen(site, UNKNOWN)?,
             Value::Closure(closure) => self.escaped.push(closure),
             _ => {}
         }
@@ -148,7 +150,7 @@ impl<'a> Reader<'_, 'a> {
         })
     }
 
-    fn widened(&mut self, site: Site, value: Value<'a>) -> Option<Value<'a>> {
+    pub(super) fn widened(&mut self, site: Site, value: Value<'a>) -> Option<Value<'a>> {
         self.join(value, self.widened.get(&site).copied().unwrap_or(value))
     }
 
@@ -202,7 +204,10 @@ impl<'a> Reader<'_, 'a> {
 
     pub(super) fn assign(&mut self, name: &str, value: Value<'a>) -> Option<()> {
         // Globals are read-only, so the script fails here.
-        let Some((declared, known)) = self.local(name) else { return Some(()) };
+        self.local(name).map_or(Some(()), |variable| self.change(variable, value))
+    }
+
+    pub(super) fn change(&mut self, (declared, known): (&str, Value<'a>), value: Value<'a>) -> Option<()> {
         let joined = self.join(known, value)?;
         if joined == known { Some(()) } else { self.widen(declared.as_ptr().addr(), joined) }
     }
