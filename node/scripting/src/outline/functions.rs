@@ -14,6 +14,14 @@ pub(super) struct Closure<'t, 'a> {
     is_method: bool,
 }
 
+/// A call that is being read.
+pub(super) struct Frame<'a> {
+    /// The closure, the role and the arguments.
+    entry: (usize, Role, Vec<Value<'a>>),
+    /// The values of each `return`.
+    returns: Vec<Vec<Value<'a>>>,
+}
+
 impl<'a> Reader<'_, 'a> {
     /// Skips what follows `function`.
     pub(super) fn define(&mut self, is_method: bool) -> Option<Value<'a>> {
@@ -75,7 +83,7 @@ impl<'a> Reader<'_, 'a> {
             {
                 return self.remove(*table, *site);
             }
-            (Value::Closure(closure), _) => self.enter(closure, values)?,
+            (Value::Closure(closure), _) => return self.enter(closure, values),
             (Value::Pcall, [function, values @ ..]) if *function != Value::Pcall => {
                 let results = self.apply(*function, values)?;
                 self.escape(results)?;
@@ -108,14 +116,16 @@ impl<'a> Reader<'_, 'a> {
         Some(())
     }
 
-    /// Reads a function as if it were called with `arguments`.
-    fn enter(&mut self, closure: usize, arguments: &[Value<'a>]) -> Option<()> {
+    /// Reads a function as if it were called with `arguments`. Returns its results.
+    fn enter(&mut self, closure: usize, arguments: &[Value<'a>]) -> Option<Value<'a>> {
         let entry = (closure, self.role, arguments.to_vec());
-        if self.entered.contains(&entry) {
+        if let Some(frame) = self.entered.iter_mut().find(|frame| frame.entry == entry) {
+            // This call gets the same results, and cannot follow them.
+            frame.returns.push(vec![UNKNOWNS]);
             self.note_unbounded();
-            return Some(());
+            return Some(UNKNOWNS);
         }
-        self.entered.push(entry);
+        self.entered.push(Frame { entry, returns: Vec::new() });
         let Closure { tokens, locals, is_method } = self.closures[closure].clone();
         self.fuel = self.fuel.checked_sub(tokens.len() + locals.len())?;
         let caller = (mem::replace(&mut self.rest, tokens), mem::replace(&mut self.locals, locals));
@@ -139,7 +149,29 @@ impl<'a> Reader<'_, 'a> {
         self.block()?;
         self.expect(Word("end"))?;
         (self.rest, self.locals) = caller;
-        self.entered.pop().map(drop)
+        let Frame { returns, .. } = self.entered.pop()?;
+        self.results(&returns)
+    }
+
+    pub(super) fn note_return(&mut self, values: Vec<Value<'a>>) {
+        if let Some(frame) = self.entered.last_mut() {
+            frame.returns.push(values);
+        }
+    }
+
+    fn results(&mut self, returns: &[Vec<Value<'a>>]) -> Option<Value<'a>> {
+        if returns.iter().flatten().any(|value| value.first() != Some(*value)) {
+            return self.escape_all(&returns.concat()).map(|_| UNKNOWNS);
+        }
+        let mut results = Vec::new();
+        for place in 0..returns.iter().map(Vec::len).max().unwrap_or(0) {
+            let mut values =
+                returns.iter().filter_map(|values| values.get(place)).filter(|it| **it != Value::Nil);
+            let first = values.next().copied().unwrap_or(Value::Nil);
+            // It may also end without `return`.
+            results.push(values.try_fold(first, |known, value| self.join(known, *value))?.or_nil());
+        }
+        if let [result] = results[..] { Some(result) } else { self.further_arguments(&results, 0) }
     }
 
     /// Reads the functions that may be called with anything, any number of times.
@@ -149,7 +181,8 @@ impl<'a> Reader<'_, 'a> {
         while let Some(closure) = self.escaped.pop() {
             self.may_last = true;
             if read.insert(closure) {
-                self.enter(closure, &[UNKNOWNS])?;
+                let results = self.enter(closure, &[UNKNOWNS])?;
+                self.escape(results)?;
             }
         }
         Some(())

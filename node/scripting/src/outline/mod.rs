@@ -132,8 +132,8 @@ struct Reader<'t, 'a> {
     /// The variables in scope, innermost last. Lua allows 200.
     locals: Vec<(&'a str, Value<'a>)>,
     closures: Vec<functions::Closure<'t, 'a>>,
-    /// The closures that are being read, with their arguments.
-    entered: Vec<(usize, Role, Vec<Value<'a>>)>,
+    /// The closures that are being read.
+    entered: Vec<functions::Frame<'a>>,
     /// The closures that may be called from anywhere, and are still to be read.
     escaped: Vec<usize>,
     lists: Vec<Vec<Value<'a>>>,
@@ -231,8 +231,8 @@ impl<'a> Reader<'_, 'a> {
         } else if self.skip(Word("return")) {
             let is_bare = self.is_at_end_of_block() || self.peek() == Symbol(";");
             let values = if is_bare { Vec::new() } else { self.expressions()? };
-            // What a function returns may go anywhere.
-            if self.entered.is_empty() { Some(()) } else { self.escape_all(&values).map(drop) }
+            self.note_return(values);
+            Some(())
         } else if self.skip(Word("while")) {
             self.note_unbounded();
             self.expression().map(drop)

@@ -158,7 +158,9 @@ fn a_table_that_may_have_changed_has_no_keys() {
         "local unpack = rawset unpack(KEYS, 1, 'x')",
         "local unpack = unpack unpack = rawset unpack(KEYS, 1, 'x')",
         "local table = {getn = error} table.getn(KEYS)",
-        "local function f() return KEYS end f()",
+        "local function f() return KEYS end f()[1] = 'x'",
+        "local function f(n) if n then f(n)[1] = 'x' end return KEYS end f(ARGV[1])",
+        "local t = {function() return KEYS end} t[1]()[1] = 'x'",
         "local function f() end f = rawset f(KEYS, 1, 'x')",
         "local function f(...) rawset(...) end f(KEYS, 1, 'x')",
         "local function f(t) t[1] = 'x' f(KEYS) end f({})",
@@ -195,7 +197,7 @@ fn a_list_keeps_the_places_that_nothing_can_overwrite() {
 }
 
 #[test]
-fn keys_and_functions_are_followed_through_the_fields_of_a_table() {
+fn keys_and_functions_are_followed_through_fields_and_results() {
     for code in [
         "local job = {key = keys[1], ttl = 5} job.ttl = job.ttl + 1 redis.call('get', job.key)",
         "local job = {} job.key = keys[1] job.ttl = 5 redis.call('get', job.key)",
@@ -203,6 +205,9 @@ fn keys_and_functions_are_followed_through_the_fields_of_a_table() {
         "local job = {key = keys[1], n = 1} function job:run() M.get(self.key) end job:run()",
         "M.get(keys[1])",
         "M:twice(keys)",
+        "local function parse() return {key = keys[1], n = 1} end M.get(parse().key)",
+        "local function parse() if keys[1] then return 1, keys[1] end end local _, key = parse() M.get(key)",
+        "local function checked(f) return function(names) return f(names[1]) end end checked(M.get)(keys)",
         "M.inner.get(keys[1])",
         "M.count = (M.count or 0) + 1 M.twice(M, keys)",
     ] {
