@@ -100,6 +100,8 @@ fn what_only_looks_like_a_key_is_none() {
         "redis.call('get', tostring(KEYS[ARGV[1] and 1]))",
         "local k if ARGV[1] then k = KEYS[1] end redis.call('get', tostring(k))",
         "local k = KEYS[1] k = ARGV[1] and k redis.call('get', tostring(k))",
+        "local t = {n = 1} if ARGV[1] then t.k = KEYS[1] end redis.call('get', tostring(t.k))",
+        "local function f() if ARGV[1] then return KEYS[1] end end redis.call('get', tostring((f())))",
         "table.remove(KEYS) redis.call('get', tostring(KEYS[1]))",
         "local t = {} while true do redis.call('get', t[1]) table.insert(t, 'x') end",
         "local t = {} table.insert(t, KEYS[1], 'x') redis.call('get', t[1])",
