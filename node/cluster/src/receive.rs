@@ -181,7 +181,7 @@ impl Cluster {
             node.is_unready = header.own_flags & own_flag::UNREADY != 0;
             node.hides_offset = header.message_flags & message_flag::HIDES_OFFSET != 0;
             node.has_unranked_data = header.message_flags & message_flag::UNRANKED_DATA != 0;
-            node.stored = Stored::from_flags(header.message_flags);
+            node.stored = Stored::of_sender(header);
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;

@@ -135,7 +135,7 @@ impl Cluster {
             .max_by_key(|(_, node)| node.offset);
         let last_resort = replicas()
             .filter(|(_, node)| self.is_last_resort(node, now) && !restart.declined.contains(&node.id))
-            .max_by_key(|(_, node)| (node.stored == Some(Stored::Loading), node.offset));
+            .max_by_key(|(_, node)| (node.stored, node.offset));
         let [best, last_resort] = [best, last_resort].map(|replica| replica.map(|(index, _)| index));
         if best.is_none() && self.awaits_silent_replica(restart, now) {
             return true;
@@ -164,7 +164,7 @@ impl Cluster {
     /// Whether a replica has only its files, and this master not even that.
     fn is_last_resort(&self, node: &Node, now: u64) -> bool {
         self.myself().stored == Some(Stored::Nothing)
-            && matches!(node.stored, Some(Stored::Loading | Stored::Data))
+            && node.stored.is_some()
             && self.can_be_asked(node, now)
             && !node.flags.has(Flags::NOFAILOVER)
     }
@@ -216,7 +216,7 @@ impl Cluster {
         let unknown = nodes().find(|(_, node)| !answers(node) || !is_loaded(node)).map(|(holder, _)| holder);
         let best = nodes()
             .filter(|(_, node)| answers(node) && (unknown.is_none() || is_intact(node)))
-            .max_by_key(|(_, node)| (is_intact(node), node.offset))
+            .max_by_key(|(_, node)| (is_intact(node), node.stored, node.offset))
             .map(|(holder, _)| holder);
         if let Some(best) = best {
             self.ask_to_take_over(best, restart, now);
@@ -274,7 +274,8 @@ impl Cluster {
             // Only a process without data has the offset 0.
             return master.offset == 0 && self.replication.offset > 0;
         }
-        let is_only_copy = (master.stored, self.stored()) == (Some(Stored::Nothing), Some(Stored::Data));
+        let is_only_copy = master.stored == Some(Stored::Nothing)
+            && matches!(self.stored(), Some(Stored::Snapshot | Stored::Aof));
         if is_only_copy {
             probe::mark(Mark::OnlyReplicaHasFiles);
         }

@@ -300,7 +300,7 @@ fn a_restart_of_the_master_ends_a_manual_election_unless_that_is_forced() {
 
 #[test]
 fn a_master_without_files_waits_while_its_replica_loads() {
-    for stored in [Stored::Data, Stored::Nothing] {
+    for stored in [Stored::Snapshot, Stored::Nothing] {
         let mut net = Net::cluster(3, 3);
         net.restart_with(&[(3, Stored::Loading), (0, Stored::Nothing)]);
         net.advance(60_000);
@@ -308,7 +308,7 @@ fn a_master_without_files_waits_while_its_replica_loads() {
         net.nodes[3].set_stored(stored);
         net.advance(3000);
         assert!(!net.nodes[0].may_be_stale());
-        assert_eq!(net.nodes[3].myself().is_master(), stored == Stored::Data);
+        assert_eq!(net.nodes[3].myself().is_master(), stored == Stored::Snapshot);
     }
 }
 
@@ -317,7 +317,7 @@ fn a_replica_that_kept_running_is_preferred_to_files_with_any_offset() {
     let mut net = Net::cluster(3, 4);
     net.left_behind.insert(6);
     net.silent.insert(6);
-    net.restart_with(&[(3, Stored::Data), (0, Stored::Nothing)]);
+    net.restart_with(&[(3, Stored::Snapshot), (0, Stored::Nothing)]);
     net.offsets.insert(3, 1000);
     net.advance(5000);
     net.silent.clear();

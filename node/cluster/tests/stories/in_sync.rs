@@ -317,9 +317,11 @@ fn a_member_that_has_restarted_from_its_aof_takes_over_only_from_a_master_withou
 
 #[test]
 fn the_files_of_any_replica_are_better_than_none() {
-    for (members, of_master) in [(&[3][..], Stored::Nothing), (&[], Stored::Nothing), (&[3], Stored::Data)] {
+    for (members, of_master) in
+        [(&[3][..], Stored::Nothing), (&[], Stored::Nothing), (&[3], Stored::Snapshot)]
+    {
         let mut net = cluster(3, members);
-        net.restart_with(&[(3, Stored::Data), (0, of_master)]);
+        net.restart_with(&[(3, Stored::Snapshot), (0, of_master)]);
         net.advance(10_000);
         assert_eq!(is_master(&net, 3), of_master == Stored::Nothing, "{members:?}");
         assert!(!net.nodes[0].may_be_stale());
@@ -331,7 +333,7 @@ fn a_member_that_has_restarted_does_not_take_the_place_of_one_that_is_silent() {
     let mut net = cluster(4, &[3, 6]);
     net.silent.insert(6);
     net.left_behind.insert(6);
-    net.restart_with(&[(3, Stored::Data), (0, Stored::Nothing)]);
+    net.restart_with(&[(3, Stored::Snapshot), (0, Stored::Nothing)]);
     net.with(3, |node, now| node.log_loaded(false, now));
     net.advance(10_000);
     assert!(net.nodes[0].may_be_stale() && !is_master(&net, 3));
@@ -459,4 +461,14 @@ fn the_votes_that_an_earlier_release_has_kept_are_closed() {
     assert!(has_open_votes(&net));
     net.advance(2000);
     assert!(!has_open_votes(&net));
+}
+
+#[test]
+fn an_aof_without_an_offset_is_preferred_to_a_snapshot() {
+    for mut net in [cluster(4, &[3, 6]), Net::cluster(3, 4)] {
+        net.restart_with(&[(3, Stored::Aof), (6, Stored::Snapshot), (0, Stored::Nothing)]);
+        net.offsets.insert(6, 1000);
+        net.advance(10_000);
+        assert!(is_master(&net, 3));
+    }
 }

@@ -38,14 +38,18 @@ pub enum Loaded {
 impl Loaded {
     /// What the core tells its shard about these data.
     pub fn stored(self, core: &Core) -> Stored {
-        let config = &core.env.config().persistence;
-        let has_keys = !core.data.keys().are_empty();
-        let has_data = match core.cluster.myself().is_master() {
-            true => has_keys || matches!(self, Loaded::Current | Loaded::AtOffset),
-            // A cache without persistence must not get the keys of some leftover file.
-            false => has_keys && (config.appendonly || !config.save.is_empty()),
-        };
-        if has_data { Stored::Data } else { Stored::Nothing }
+        let (config, has_keys) = (core.env.config(), !core.data.keys().are_empty());
+        let is_master = core.cluster.myself().is_master();
+        // A cache without persistence must not get the keys of some leftover file.
+        let is_persistent = config.persistence.appendonly || !config.persistence.save.is_empty();
+        match self {
+            Loaded::Current if is_master || has_keys || config.ringmaster.synchronous_replication => {
+                Stored::Aof
+            }
+            Loaded::AtOffset if is_master => Stored::Snapshot,
+            _ if has_keys && (is_master || is_persistent) => Stored::Snapshot,
+            _ => Stored::Nothing,
+        }
     }
 }
 
