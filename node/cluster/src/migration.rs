@@ -56,6 +56,10 @@ impl Cluster {
         if orphans.is_empty() || most < 2 || self.working_replicas(my_master) != most || !self.is_ok() {
             return;
         }
+        // Its master may have failed or restarted, and need the data that a migration would discard.
+        if !self.replication.link_up {
+            return;
+        }
         let reachable = |r: &&NodeIndex| !self.nodes[**r].is_unreachable();
         let mine_reachable = self.nodes[my_master].replicas.iter().filter(reachable).count();
         if mine_reachable <= self.config.migration_barrier as usize || !self.is_candidate(most) {

@@ -349,3 +349,16 @@ fn a_replica_without_an_id_does_not_pass_for_the_successor() {
     let ids = [Some(net.id(3)), Some(net.id(4)), None];
     assert_eq!(ids.map(|id| net.nodes[0].may_be_successor(id)), [true, false, false]);
 }
+
+#[test]
+fn a_replica_migrates_only_while_its_master_has_the_data() {
+    let mut net = Net::cluster(3, 4);
+    net.left_behind.extend([3, 6]);
+    net.kill(4);
+    let has_migrated = |net: &Net| [3, 6].iter().any(|i| net.logged(*i, "Migrating to orphaned"));
+    net.advance(20_000);
+    assert!(!has_migrated(&net));
+    net.left_behind.clear();
+    net.advance(1000);
+    assert!(has_migrated(&net));
+}
