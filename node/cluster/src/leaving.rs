@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use base::NodeId;
 use base::probe::{self, Mark};
 
+use crate::effects::Effect;
 use crate::manual_failover::Cause;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::publish::ProcessId;
@@ -35,6 +36,7 @@ pub(crate) struct Leaving {
     asked: Vec<NodeId>,
     /// Those of them that are asked again if they catch up in time.
     lagging: Vec<NodeId>,
+    has_paused: bool,
     /// The replica that was asked last, and when; `None` if none is left.
     successor: Option<(NodeId, u64)>,
 }
@@ -56,7 +58,9 @@ impl Cluster {
 
     /// Takes [`Cluster::leave`] back. A failover that has begun goes on.
     pub fn stay(&mut self) {
-        self.leaving = None;
+        if self.leaving.take().is_some_and(|leaving| leaving.has_paused) && self.manual.replica.is_none() {
+            self.effects.push_back(Effect::ResumeClients);
+        }
     }
 
     /// Whether this node is still a master, and a replica may yet take over.
@@ -204,8 +208,14 @@ impl Cluster {
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {
             self.log_notice(format!("Replica {} is unable to take over.", self.nodes[replica].label()));
-            if let Some(leaving) = self.leaving.as_mut().filter(|_| flags & own_flag::NOT_YET != 0) {
+            // An in-sync replica has every write, and takes over after the exit. To wait would get it out of the set.
+            let waits = flags & own_flag::NOT_YET != 0 && !self.has_in_sync_set();
+            if let Some(leaving) = self.leaving.as_mut().filter(|_| waits) {
                 leaving.lagging.push(id);
+                // Further writes would be lost if it does not catch up.
+                if !std::mem::replace(&mut leaving.has_paused, true) && self.manual.replica.is_none() {
+                    self.effects.push_back(Effect::PauseClients { until: now + 2 * RECONNECT_MS });
+                }
             }
             self.ask_next_successor(now);
         }

@@ -280,6 +280,17 @@ fn a_master_that_has_saved_no_keys_does_not_get_deleted_ones_back() {
 }
 
 #[test]
+fn writes_pause_while_a_shutdown_waits_for_a_replica() {
+    let (master, _replica) = pair(&DEBUG);
+    leave_replica_behind(&master);
+    master.terminate();
+    wait_until("the replica declines", || master.log().contains("is unable to take over"));
+    assert_eq!(master.info("paused_actions"), "write");
+    assert_eq!(ask(&master, "SHUTDOWN ABORT"), "OK");
+    assert_eq!(ask(&master, "SET b later"), "OK");
+}
+
+#[test]
 fn the_keys_of_a_full_synchronization_count_for_the_save_points() {
     let master = ringmaster(1, &["--bootstrap", "yes", "--repl-diskless-sync-delay", "0"]);
     master.connect_when_ok().line("SET a 1");

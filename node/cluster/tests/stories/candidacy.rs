@@ -333,7 +333,8 @@ fn a_shutdown_waits_a_moment_for_a_replica_that_is_reconnecting() {
         net.advance(100);
         net.with(0, |node, now| node.leave(true, now));
         net.advance(1000);
-        assert!(net.nodes[0].awaits_successor() && !net.nodes[0].is_failing_over());
+        assert!(net.nodes[0].awaits_successor());
+        assert!(net.seen.iter().any(|seen| matches!(seen, (0, cluster::Effect::PauseClients { .. }))));
         net.left_behind.retain(|_| !is_back);
         net.advance(1700);
         assert!(!net.nodes[0].awaits_successor());

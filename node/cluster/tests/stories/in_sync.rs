@@ -472,3 +472,12 @@ fn an_aof_without_an_offset_is_preferred_to_a_snapshot() {
         assert!(is_master(&net, 3));
     }
 }
+
+#[test]
+fn a_shutdown_does_not_wait_until_a_member_without_a_link_has_left_the_set() {
+    let mut net = cluster(3, &[3]);
+    net.left_behind.insert(3);
+    net.advance(100);
+    net.with(0, |node, now| node.leave(true, now));
+    assert!(!net.nodes[0].awaits_successor());
+}
