@@ -198,8 +198,11 @@ impl Cluster {
 
     /// Handles the word of `replica` that it will not take over.
     pub(crate) fn takeover_declined(&mut self, replica: NodeIndex, flags: u8, now: u64) {
-        // One that has all acknowledged writes is awaited even if it is shutting down.
         let id = self.nodes[replica].id;
+        if flags & own_flag::STALE != 0 && flags & own_flag::NOT_YET != 0 {
+            return self.restart.iter_mut().for_each(|restart| restart.volunteer = Some(id));
+        }
+        // One that has all acknowledged writes is awaited even if it is shutting down.
         let is_holder = self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
         // The handover of a shutdown is declined for lack of a link, whatever data the replica has.
         let is_final = flags & own_flag::STALE != 0 || !is_holder && self.leaving.is_none();

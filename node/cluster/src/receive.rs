@@ -270,7 +270,7 @@ impl Cluster {
             self.master_reported_late(sender, now);
         }
         if flags & own_flag::STALE != 0 && via != Source::Relay {
-            self.master_is_stale(sender, flags & own_flag::NO_AOF != 0, beat, now);
+            self.master_is_stale(sender, flags, beat, now);
         }
         if flags & own_flag::DECLINES != 0 && via != Source::Relay {
             self.takeover_declined(sender, flags, now);

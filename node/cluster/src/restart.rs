@@ -20,7 +20,7 @@ use crate::node::{Flags, Node, NodeIndex};
 use crate::position::Position;
 use crate::state::Cluster;
 use crate::stored::Stored;
-use crate::wire::{Extension, Heartbeat, own_flag};
+use crate::wire::{Extension, Heartbeat, own_flag, revision};
 
 /// Time between requests to take over, ms.
 const ASK_MS: u64 = 200;
@@ -37,6 +37,8 @@ pub(crate) struct Restart {
     next_request: u64,
     next_warning: u64,
     pub(crate) declined: BTreeSet<NodeId>,
+    /// A replica outside the in-sync set that has found its data better.
+    pub(crate) volunteer: Option<NodeId>,
 }
 
 impl Cluster {
@@ -53,6 +55,7 @@ impl Cluster {
             next_request: now,
             next_warning: now + WRITABLE_DELAY_MS,
             declined: self.roster().removed.clone(),
+            volunteer: None,
         });
         self.todo.update_state = true;
         self.finish(now);
@@ -236,7 +239,14 @@ impl Cluster {
             return;
         }
         restart.next_request = now + ASK_MS;
-        if self.is_excluded(replica, self.me) {
+        let node = &self.nodes[replica];
+        let is_holder = self.holders_of_own_writes().iter().any(|holders| holders.contains(&node.id));
+        // Once it is in the set, it passes for having every write. An earlier version would not answer.
+        let must_answer = self.is_excluded(replica, self.me)
+            && !is_holder
+            && restart.volunteer != Some(node.id)
+            && node.revision >= revision::PROOFS;
+        if self.is_excluded(replica, self.me) && !must_answer {
             // No member has anything better.
             self.propose(Some([self.nodes[replica].id].into()), now);
         }
@@ -245,7 +255,9 @@ impl Cluster {
         let stands_in = std::mem::take(&mut self.role_balance.stands_in);
         self.send_flagged_pong(
             &[replica],
-            own_flag::STALE | (u8::from(has_no_aof) * own_flag::NO_AOF),
+            own_flag::STALE
+                | (u8::from(has_no_aof) * own_flag::NO_AOF)
+                | (u8::from(must_answer) * own_flag::NOT_YET),
             &[],
             now,
         );
@@ -257,15 +269,19 @@ impl Cluster {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
         // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
         let may_be_newer = has_followed || self.has_live_data && master.has_unranked_data;
+        self.replication.offset > 0 && may_be_newer && !self.is_behind_snapshot(request)
+    }
+
+    fn is_behind_snapshot(&self, request: &Heartbeat) -> bool {
         let own = self.replication.position;
         // Only a group never frees its backlog. Without one, the offset of a master can stand still while it writes.
         let outranks = |saved: Position| own.is_behind(saved) || own == saved && !self.config.is_group;
         let is_behind =
             request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if outranks(*at)));
-        if may_be_newer && is_behind {
+        if is_behind {
             probe::mark(Mark::ReplicaIsBehindSnapshot);
         }
-        self.replication.offset > 0 && may_be_newer && !is_behind
+        is_behind
     }
 
     /// Whether this replica has data, and its restarted `master` none.
@@ -283,21 +299,26 @@ impl Cluster {
     }
 
     /// Handles the request of `master`, which has restarted with older data.
-    pub(crate) fn master_is_stale(
-        &mut self,
-        master: NodeIndex,
-        has_no_aof: bool,
-        request: &Heartbeat,
-        now: u64,
-    ) {
+    pub(crate) fn master_is_stale(&mut self, master: NodeIndex, flags: u8, request: &Heartbeat, now: u64) {
         // With the link up, either the request is outdated, or the loss of the link will be noticed before the next.
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
         }
         let is_only_copy = self.is_only_copy(&self.nodes[master]);
         let has_data = self.has_newer_data_than(&self.nodes[master], request) || is_only_copy;
-        let is_better = has_no_aof && (self.in_sync.has_loaded_aof || is_only_copy)
+        let is_better = flags & own_flag::NO_AOF != 0 && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
+        if flags & own_flag::NOT_YET != 0 {
+            let Some(is_whole) = self.in_sync.is_whole else { return };
+            let is_newer = is_only_copy || (is_whole || is_better) && !self.is_behind_snapshot(request);
+            let not_yet = u8::from(is_newer && self.is_willing()) * own_flag::NOT_YET;
+            return self.send_flagged_pong(
+                &[master],
+                own_flag::DECLINES | own_flag::STALE | not_yet,
+                &[],
+                now,
+            );
+        }
         if is_better && !self.is_excluded(self.me, master) {
             // No copy is certain to be whole any more, and this is the better one.
             self.in_sync.is_whole = Some(true);
@@ -305,7 +326,7 @@ impl Cluster {
         let has_data = match self.in_sync.is_whole {
             _ if !self.has_in_sync_set() => has_data,
             // The master is making it a member.
-            Some(false) if is_only_copy && self.is_willing() && !self.config.is_group => return,
+            Some(false) if is_better && self.is_willing() => return,
             Some(false) => false,
             Some(true) if self.is_willing() => true,
             // To decline would let the master overwrite acknowledged writes.

@@ -453,3 +453,18 @@ fn a_handover_waits_for_a_replica_that_is_reconnecting() {
         replica.expect("GET a", "2");
     }
 }
+
+#[test]
+fn a_replica_that_has_left_the_in_sync_set_does_not_replace_a_newer_snapshot() {
+    let [mut master, replica, _witness] = trio("--synchronous-replication-timeout 1000");
+    master.expect("INCR a", ":1");
+    replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+    master.expect("CLIENT KILL TYPE replica;INCR a;SAVE", "+OK");
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    wait_until("one of them goes on", || {
+        replica.process.log().contains("restarted with older data")
+            || login(master.ingress).line("GET a").text() == "2"
+    });
+    master.expect("GET a", "2");
+}

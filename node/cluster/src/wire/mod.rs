@@ -106,7 +106,8 @@ pub mod own_flag {
     pub const VERDICTS: u8 = 4;
     /// PONG: the sender will not take over from its master.
     pub const DECLINES: u8 = 8;
-    /// With [`DECLINES`]: it would once it has caught up. It shares a bit that means nothing without gossip.
+    /// With [`DECLINES`]: it would once it has caught up, or with [`STALE`] too, once it is in the in-sync set. With only
+    /// [`STALE`]: the receiver is outside that set, and must answer first. It shares a bit that means nothing without gossip.
     pub const NOT_YET: u8 = VERDICTS;
     /// PONG: the sender has restarted with older data than this replica, which should take over. With [`DECLINES`]: the
     /// replica has no better data.

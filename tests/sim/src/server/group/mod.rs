@@ -83,7 +83,9 @@ pub fn note_end(world: &'static World, machine: usize, how: Ending) {
         return;
     }
     restarted.borrow_mut().insert(machine);
-    if !setup.appendonly || matches!(how, Ending::PowerCut | Ending::LostDisk) {
+    // The snapshot of a replica does not count.
+    let has_saved = how == Ending::Shutdown && setup.has_save_points && owns_slots(world, machine);
+    if !setup.appendonly && !has_saved || matches!(how, Ending::PowerCut | Ending::LostDisk) {
         damaged.borrow_mut().insert(machine);
     }
     if in_sync(world).iter().all(|member| damaged.borrow().contains(member)) {
@@ -129,14 +131,21 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
             }
         }
         Action::Resync => {
+            let shuts_down = dice.chance(50);
+            if shuts_down {
+                world
+                    .order(first, format!("CONFIG SET repl-diskless-sync-delay {}", dice.between(1, 4)))
+                    .await;
+            }
             world.order(Node::ingress(machine), "DEBUG CHANGE-REPL-ID").await;
             world.order(Node::ingress(machine), "CLIENT KILL TYPE replica").await;
+            if shuts_down {
+                kernel::sleep(step.length).await;
+                shut_down(world, step);
+            }
         }
         Action::Rewrite => _ = world.order(first, "BGREWRITEAOF").await,
-        Action::Shutdown => {
-            world.machines[machine].expect_end(Restart::after(Ending::Shutdown, step.length));
-            world.machines[machine].running().inspect(|process| process.signal(kernel::Signal::Term));
-        }
+        Action::Shutdown => shut_down(world, step),
         Action::MoveSlots => {
             let slot = base::key_slot(format!("list{}", dice.below(KEYS)).as_bytes());
             let Some(target) = world.ask(dice.pick(&world.cores_of(machine)), "CLUSTER MYID").await else {
@@ -155,6 +164,11 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Dismiss => dismiss(world, step, dice).await,
         _ => play::act(world, step, dice).await,
     }
+}
+
+fn shut_down(world: &World, Step { machine, length, .. }: Step) {
+    world.machines[machine].expect_end(Restart::after(Ending::Shutdown, length));
+    world.machines[machine].running().inspect(|process| process.signal(kernel::Signal::Term));
 }
 
 fn replace(world: &World, step: Step) {

@@ -20,7 +20,7 @@ const FAULTS: &[(Action, usize)] = &[
     (Action::SlowDisk, 5),
     (Action::SlowScript, 8),
     (Action::MoveSlots, 4),
-    (Action::Resync, 4),
+    (Action::Resync, 10),
     (Action::Rewrite, 3),
     (Action::StepClock, 2),
 ];
