@@ -13,7 +13,7 @@ const GRAMMAR: [(char, &str); 7] = [
         'S',
         "redis.pcall(@, $K)|redis.pcall(@, $K)|redis.pcall(@, $K, $K)|redis.pcall(@, unpack($T))|k = $K|local k = $K|\
          t = $T|local t = $T|local u = $T|t.k = $K|u.k = $K|m.k = $K|t.t = $T|m.t = $T|t.k, u.k = $K, $K|u[1] = $K|\
-         t['k'] = $K|u[#u + 1] = $K|table.insert($T, $K)|table.remove($T)|f = $F|local f = $F|t.f = $F|m.f = $F|\
+         t['k'] = $K|u[#u + 1] = $K|table.insert($T, $K)|table.remove($T)|pcall(table.sort, $T)|f = $F|local f = $F|t.f = $F|m.f = $F|\
          pcall($F, $T, $K)|f($T, $K)|m.f($T, $K)|m:f($K)|local _, k = pcall($F, $T, $K)|local k, t = f($T, $K)|\
          function t:f(k) local u = self $B end t:f($K)|if $C then $B end|if $C then $B else $B end|\
          for _ = 1, #ARGV do $B end|for _, k in pairs($T) do $B end|setmetatable($T, {__index = $T})|if $C then return $R end",
@@ -21,7 +21,7 @@ const GRAMMAR: [(char, &str); 7] = [
     (
         'K',
         "k|k|KEYS[1]|KEYS[2]|KEYS[3]|ARGV[1]|'x'|nil|t.k|t.k|u.k|m.k|($T).k|($T)[1]|$K or $K|$C and $K|tostring($K)|\
-         f($T, $K)|m:f($K)|unpack($T)",
+         f($T, $K)|m:f($K)|unpack($T)|next($T)|t['k']",
     ),
     (
         'T',
@@ -112,7 +112,7 @@ fn check(
         )
     }));
     let requests: [[Words<'_>; 2]; 3] =
-        [[&[b"k1", b"k2"], &[b"a1", b"a2"]], [&[b"k3"], &[b"a3", b"a4", b"a5"]], [&[b"k4", b"k5"], &[b"a6"]]];
+        [[&[b"k1", b"k2"], &[b"a1", b"a2"]], [&[b"k3"], &[b"a3", b"a4", b"a5"]], [&[b"k5", b"k4"], &[b"a6"]]];
     let mut proved = 0;
     for [keys, argv] in requests {
         let mut step = start(engine, keys, argv);

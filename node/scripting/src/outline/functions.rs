@@ -63,7 +63,7 @@ impl<'a> Reader<'_, 'a> {
             (Value::Pairs, [Value::Table(table, _)]) => return Some(Value::Loop(*table)),
             (Value::Getn, [Value::Table(Table::Keys | Table::Argv, _)]) => return Some(Value::Length),
             (Value::Unpack, [Value::Table(Table::List(list), _)]) => return Some(Value::Several(*list)),
-            (Value::Getn, [Value::Table(..)])
+            (Value::Getn | Value::Next, [Value::Table(..)])
             | (Value::Unpack, [Value::Table(Table::Argv | Table::List(_), _), ..]) => {}
             (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
             (Value::Tostring, [Value::Plain(Argument::Key(Some(number)))]) => {
@@ -78,7 +78,7 @@ impl<'a> Reader<'_, 'a> {
             (Value::Assert, [value @ Value::Plain(_)]) => return Some(*value),
             (Value::Assert, _) => return self.further_arguments(values, 0),
             (Value::Insert, [table, value]) => self.append(*table, *value)?,
-            (Value::Remove, [Value::Table(table, site), ..])
+            (Value::Remove, [Value::Table(table, site), ..]) | (Value::Sort, [Value::Table(table, site)])
                 if !matches!(table, Table::Argv | Table::List(_)) =>
             {
                 return self.remove(*table, *site);

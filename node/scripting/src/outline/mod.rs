@@ -51,8 +51,8 @@ pub struct Outline<'a> {
     pub ends_soon: bool,
 }
 
-/// How deeply blocks, expressions and the calls of functions may be nested. It is Lua's own limit for the first two.
-const DEPTH_MAX: usize = 200;
+/// How deeply blocks, expressions and the calls of functions may be nested. Without optimization, a level takes 10 KiB of stack.
+const DEPTH_MAX: usize = 128;
 
 /// How many times the length of a script may be read: it is read again after widening, and a function for each call.
 const READINGS_MAX: usize = 64;
@@ -329,7 +329,12 @@ impl<'a> Reader<'_, 'a> {
         let mut value = self.conjunction()?;
         while self.skip(Word("or")) {
             let other = self.conjunction()?;
-            value = self.join(value.first()?, other.first()?)?;
+            value = match (value, self.join(value.first()?, other.first()?)?) {
+                (Value::Plain(Argument::Key(Some(number))), UNKNOWN) => {
+                    Value::Plain(Argument::KeyOrUnknown(number))
+                }
+                (_, joined) => joined,
+            };
         }
         Some(value)
     }
@@ -420,6 +425,9 @@ impl<'a> Reader<'_, 'a> {
             value = if self.skip(Symbol("[")) {
                 match (value, self.index()?) {
                     (Value::Table(table, _), index) => table.element(index),
+                    (Value::Redis | Value::Record(_), Value::Plain(Argument::Literal(name))) => {
+                        self.field(value, str::from_utf8(name).ok()?)?
+                    }
                     _ => self.escape_all(&[value])?,
                 }
             } else if self.skip(Symbol(":")) {

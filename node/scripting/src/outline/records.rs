@@ -36,6 +36,7 @@ impl<'a> Reader<'_, 'a> {
             (Value::TableLibrary, "getn") => Value::Getn,
             (Value::TableLibrary, "insert") => Value::Insert,
             (Value::TableLibrary, "remove") => Value::Remove,
+            (Value::TableLibrary, "sort") => Value::Sort,
             (Value::TableLibrary, "concat") | (Value::JsonLibrary, "encode") => Value::Inspect,
             // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
             (Value::TableLibrary, "unpack") => Value::Unpack,

@@ -25,6 +25,8 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        ("if next(KEYS) then redis['call']('ttl', KEYS[1] or '') end", "ttl K1?"),
+        ("table.sort(KEYS) redis.call('ttl', KEYS[1])", "ttl K"),
         ("local a, b = assert(KEYS[1], 'no key'), assert(KEYS[2]) redis.call('del', a, b)", "del K K"),
         ("redis.call('del', assert(KEYS[1], 'no key'))", "del K no key"),
         ("for _, k in next, KEYS do redis.call('ttl', k) end", "ttl K"),
@@ -93,7 +95,7 @@ fn only_a_call_that_is_a_whole_statement_throws_its_reply_away() {
 fn what_only_looks_like_a_key_is_none() {
     for code in [
         "redis.call('get', KEYS[1] .. ':x')",
-        "redis.call('get', KEYS[2] or 'x')",
+        "redis.call('get', ARGV[1] and KEYS[2] or 'x')",
         "local _, key = assert(KEYS[1], 'x') redis.call('get', key)",
         "redis.call('get', tostring(ARGV[1] and KEYS[1]))",
         "redis.call('get', tostring(KEYS[#ARGV]))",
@@ -280,7 +282,7 @@ fn the_reader_gives_up_where_it_could_be_wrong() {
         "local _, _, t = pcall(ipairs, KEYS)",
         "local t = {redis.call}",
         "setfenv(1, {})",
-        "redis['call']('get', 'x')",
+        "redis[ARGV[1]]('get', 'x')",
         "redis:call('get', 'x')",
         "local r = rawget(redis, 'call')",
         "_G.redis.call('get', 'x')",

@@ -47,6 +47,7 @@ pub(super) enum Value<'a> {
     Getn,
     Insert,
     Remove,
+    Sort,
     /// A function that neither changes nor keeps a table, and has one result, such as `type`.
     Inspect,
 }
@@ -169,7 +170,7 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    /// `table.remove` on a table of keys. The others stay keys, but have other numbers.
+    /// `table.remove` or `table.sort` on a table of keys. They stay keys, but have other numbers.
     pub(super) fn remove(&mut self, table: Table, site: Site) -> Option<Value<'a>> {
         if table == Table::Keys {
             self.widen(site, KEY)?;
