@@ -11,7 +11,7 @@ use config::{Config, MismatchedFiles, reason};
 
 use crate::dumps::{BASE_CORE, read_field};
 use crate::refusal::{self, Refusal};
-use crate::{Home, Role};
+use crate::{Home, Role, name_of};
 
 /// Bytes per read.
 const READ_BYTES: usize = 256 * 1024;
@@ -89,6 +89,21 @@ pub fn read_manifest(path: &Path) -> Result<Manifest, Refusal> {
             Err(format!("Fatal error: can't open the AOF manifest file {path} for reading: {reason}").into())
         }
     }
+}
+
+/// A base file in `folder`, if the manifest has only incremental files.
+fn forgotten_base(manifest: &Manifest, folder: &Path, prefix: &str) -> Option<String> {
+    if manifest.base().is_some() || manifest.is_empty() {
+        return None;
+    }
+    let number = |name: &str| {
+        let (number, format) = name.strip_prefix(prefix)?.strip_prefix('.')?.split_once(".base.")?;
+        number.parse::<u64>().ok().filter(|_| matches!(format, "rdb" | "aof"))
+    };
+    // A crash can end the first rewrite of an AOF without a base file just before the manifest is replaced.
+    let first = if manifest.incremental().len() > 1 { 2 } else { 1 };
+    let names = crate::entries(folder).map(|path| name_of(&path));
+    names.filter(|name| number(name) >= Some(first)).max_by_key(|name| number(name))
 }
 
 fn may_rewind(config: &Config) -> bool {
@@ -181,6 +196,9 @@ impl Log {
             }
             self.base_core = read_field(&path, BASE_CORE).and_then(|core| core.parse().ok());
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);
+        }
+        if let Some(name) = forgotten_base(&manifest, &folder, &config.persistence.appendfilename) {
+            return Err(refusal::forgotten_base(&self.manifest, &name));
         }
         // The first base file of a single core may have replaced an AOF that had none.
         if let Some(file) = manifest.retired_alone().filter(|file| folder.join(&file.name).exists())

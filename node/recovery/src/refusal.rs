@@ -123,6 +123,15 @@ pub(crate) fn retired_alone(manifest: &Path, name: &str) -> Refusal {
     ))
 }
 
+pub(crate) fn forgotten_base(manifest: &Path, name: &str) -> Refusal {
+    Refusal::from(format!(
+        "{} lists no base file, but {name} exists. To load it, begin the manifest with the line 'file {name} seq {} type b'. \
+         To start without it, move it away.",
+        manifest.display(),
+        name.rsplit('.').nth(2).unwrap_or_default()
+    ))
+}
+
 /// A single core uses the words of Redis.
 pub(crate) fn unreadable(path: &Path, error: &io::Error, is_alone: bool) -> Refusal {
     if let Some(target) = path.read_link().ok().filter(|_| error.kind() == io::ErrorKind::NotFound) {
@@ -154,9 +163,14 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
     let as_is = "set load-mismatched-files to as-is for one start: each core then loads what it has, and transactions may be incomplete";
     let rewind =
         "set load-mismatched-files to rewind for one start, which takes all cores back to that point";
+    let (last, size) = match &log.tail {
+        Some(tail) => (tail.path.clone(), tail.end.valid),
+        None => log.files.last().cloned().unwrap_or_default(),
+    };
+    let end = format!("{} ends at offset {size}", last.display());
     let (what, way_out, summary) = match mismatch {
         Mismatch::OtherRun { found: Some(own), witness, run, .. } if !log.is_corrupt() && own.node == *node && own.run < *run => (
-            format!("is older than that of core {witness}, or truncated: it ends before the last start"),
+            format!("is older than that of core {witness}, or truncated: {end}, before the last start"),
             format!("{rewind}, unless a rewrite or a slot migration has finished since. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
             format!("is truncated, or older than that of core {witness}"),
         ),
@@ -174,11 +188,9 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
             format!("is missing or was emptied, or does not belong to that of core {witness}"),
         ),
         Mismatch::Short { witness, bytes, .. } => {
-            let (last, size) = log.files.last().cloned().unwrap_or_default();
             let what = format!(
-                "is truncated or older than the others: {} ends at offset {size}, and the AOF of core {witness} shows that at \
-                 least {bytes} bytes are missing",
-                last.display()
+                "is truncated or older than the others: {end}, and the AOF of core {witness} shows that at \
+                 least {bytes} bytes are missing"
             );
             (what, format!("{rewind}. Or {as_is}"), format!("lacks at least {bytes} bytes at its end"))
         }

@@ -270,6 +270,26 @@ fn an_incremental_file_that_is_listed_as_history_or_has_moved_is_named() {
 }
 
 #[test]
+fn a_base_file_that_the_manifest_has_lost_is_named() {
+    let mut pair = Pair::with_aof("always");
+    pair.ask("MSET a 1 b 1");
+    assert!(pair.core(1).line("BGREWRITEAOF").text().contains("started"));
+    let manifest = pair.path(1, "appendonlydir/appendonly.aof.manifest");
+    let line = "file appendonly.aof.2.base.rdb seq 2 type b";
+    wait_until("the rewrite has ended", || fs::read_to_string(&manifest).unwrap().contains(line));
+    assert!(pair.process.end());
+    let text = fs::read_to_string(&manifest).unwrap();
+    let retired = text.replace("type b", "type h");
+    for damaged in [text.split_once('\n').unwrap().1, &retired] {
+        fs::write(&manifest, damaged).unwrap();
+        assert_names(&pair.refusal(&[]), &["lists no base file", line]);
+    }
+    fs::write(&manifest, format!("{line}\n{retired}")).unwrap();
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
+}
+
+#[test]
 fn no_aof_is_taken_back_to_before_the_base_file_of_another() {
     let mut pair = Pair::with_aof("everysec");
     pair.ask("MSET a 1 b 1");

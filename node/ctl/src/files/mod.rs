@@ -256,7 +256,8 @@ impl Findings {
                 (flaw.describe(path), Some(change).filter(|_| summary.keys > 0))
             }
             Some(flaw) => (flaw.describe(path), None),
-            None if is_snapshot(path) => return Ok(summary),
+            // The server reads on after the snapshot of a base file.
+            None if is_snapshot(path) && !name_of(path).ends_with(".base.rdb") => return Ok(summary),
             None => {
                 let mut time = None;
                 let file = File::open(path).map_err(failed(path))?;
