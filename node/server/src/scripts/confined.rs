@@ -262,6 +262,11 @@ mod tests {
         for (body, name, expected) in [
             ("redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Declared),
             ("redis.call(ARGV[1], KEYS[1], 'text')", "Publish", ScriptKeys::Declared),
+            ("return redis.call(ARGV[1], KEYS[1], 'other')", "RPUSH", ScriptKeys::Declared),
+            ("return redis.call(ARGV[1], KEYS[1], 'other')", "RENAME", ScriptKeys::Unknown),
+            ("return redis.call(ARGV[1], KEYS[1], 'other')", "DEL", ScriptKeys::Unknown),
+            ("return redis.call(ARGV[1], KEYS[1], 'by', '*')", "SORT_RO", ScriptKeys::Unknown),
+            ("return redis.call(ARGV[1], KEYS[1], 'text')", "SPUBLISH", ScriptKeys::Unknown),
             ("redis.call('get', tostring(KEYS[1]))", "", ScriptKeys::Declared),
             ("redis.call('get', tostring(KEYS[9]))", "", ScriptKeys::Unknown),
             ("return redis.call('publish', tostring(KEYS[9]), 1)", "", ScriptKeys::Unknown),

@@ -18,8 +18,9 @@ pub(super) enum Source {
     /// The element of ARGV with this number, from 1.
     Element(u32),
     Unknown,
-    /// That element of ARGV is the name of the command. It may be PUBLISH, which has no key.
-    OfCommand(u32),
+    /// That element of ARGV is the name of the command. It may be PUBLISH, which has no key. If its first argument is
+    /// an element of KEYS, the number of that one follows.
+    OfCommand(u32, Option<u32>),
     /// The command changes whole databases.
     All,
     /// A pattern of SORT.
@@ -46,6 +47,9 @@ impl Source {
             Source::Declared(None) => Words::from_slice(keys),
             Source::Declared(Some(number)) => element(keys, *number),
             Source::IfDeclared(number) if *number as usize <= keys.len() => element(keys, *number),
+            Source::OfCommand(name, Some(key)) if has_one_key(argv.get(*name as usize - 1)?) => {
+                element(keys, *key)
+            }
             Source::Element(number) => element(argv, *number),
             Source::Literal(name) => Words::from_slice(&[name]),
             _ => return None,
@@ -54,7 +58,7 @@ impl Source {
 
     /// Whether it stands for PUBLISH in a call with this ARGV.
     pub(super) fn is_message(&self, argv: &[&[u8]]) -> bool {
-        matches!(self, Source::OfCommand(number) if argv.get(*number as usize - 1).is_some_and(|name| is_publish(name)))
+        matches!(self, Source::OfCommand(number, _) if argv.get(*number as usize - 1).is_some_and(|name| is_publish(name)))
     }
 }
 
@@ -138,8 +142,9 @@ impl Summary {
             Some(Argument::Literal(name)) if is_publish(name) => return self.counted.extend(counted(None)),
             Some(Argument::Literal(name)) => name,
             Some(Argument::Element(number)) => {
-                self.counted.extend(counted(Some(Source::OfCommand(*number))));
-                return self.keys.extend([(Source::OfCommand(*number), Usage::UNKNOWN)]);
+                let key = if let Some(Argument::Key(key)) = call.get(1) { *key } else { None };
+                self.counted.extend(counted(Some(Source::OfCommand(*number, key))));
+                return self.keys.extend([(Source::OfCommand(*number, key), Usage::UNKNOWN)]);
             }
             _ => return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]),
         };
@@ -190,6 +195,16 @@ fn has_no_pattern(call: &[Argument<'_>]) -> bool {
     ["by", "get"].into_iter().all(|word| {
         values_of(Keyword { word, ..table::SORT_STORE }, call)
             .is_some_and(|values| values.iter().all(is_plain))
+    })
+}
+
+/// Whether the command `name` uses no other key than its first argument.
+fn has_one_key(name: &[u8]) -> bool {
+    table::find_called(name).is_some_and(|command| {
+        matches!(command.keys, [KeySpec { begin: Begin::Index(1), find: Find::Range { last: 0, .. }, .. }])
+            && matches!(command.run, Run::Data(_))
+            && command.cross_core == CrossCore::Owner
+            && command.name != "move"
     })
 }
 
