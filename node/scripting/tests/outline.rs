@@ -7,11 +7,11 @@ use resp::Proto;
 use scripting::{Answer, Argument, Engine, Outline, Settings, Step, Text, Version};
 
 /// What each capital after a `$` can become. The first choice leads to an end. `@` is a new command name.
-const GRAMMAR: [(char, &str); 7] = [
+const GRAMMAR: [(char, &str); 8] = [
     ('B', "$S;|$S; $S;|$S; $S; $S;"),
     (
         'S',
-        "redis.pcall(@, $K)|redis.pcall(@, $K)|redis.pcall(@, $K, $K)|redis.pcall(@, unpack($T))|k = $K|local k = $K|\
+        "redis.pcall(@, $K)|redis.pcall(@, $K)|redis.pcall(@, $K, $K)|redis.pcall(@, unpack($T))|k = $K|local k = $K|g = g or $K|local t = new() t.k = $K|\
          t = $T|local t = $T|local u = $T|t.k = $K|u.k = $K|m.k = $K|t.t = $T|m.t = $T|t.k, u.k = $K, $K|u[1] = $K|\
          t['k'] = $K|u[#u + 1] = $K|table.insert($T, $K)|table.remove($T)|pcall(table.sort, $T)|f = $F|local f = $F|t.f = $F|m.f = $F|\
          pcall($F, $T, $K)|f($T, $K)|m.f($T, $K)|m:f($K)|local _, k = pcall($F, $T, $K)|local k, t = f($T, $K)|\
@@ -20,24 +20,26 @@ const GRAMMAR: [(char, &str); 7] = [
     ),
     (
         'K',
-        "k|k|KEYS[1]|KEYS[2]|KEYS[3]|ARGV[1]|'x'|nil|t.k|t.k|u.k|m.k|($T).k|($T)[1]|$K or $K|$C and $K|tostring($K)|\
+        "k|k|g|g|KEYS[1]|KEYS[2]|KEYS[3]|ARGV[1]|'x'|nil|t.k|t.k|u.k|m.k|($T).k|($T)[1]|$K or $K|$C and $K|tostring($K)|\
          f($T, $K)|m:f($K)|unpack($T)|next($T)|t['k']",
     ),
     (
         'T',
-        "t|t|u|m|KEYS|{}|{$K}|{$K, $K}|{k = $K}|{k = $K, t = $T}|{k = $K, f = $F}|m.t|(t.t or $T)|select(2, f($T, $K))",
+        "t|t|new()|u|m|KEYS|{}|{$K}|{$K, $K}|{k = $K}|{k = $K, t = $T}|{k = $K, f = $F}|m.t|(t.t or $T)|select(2, f($T, $K))",
     ),
     (
         'F',
         "f|t.f|m.f|function(t, k) $B end|function(u) $B return $R end|function(t, k) return $R end|function(...) local t, k = ... $B end",
     ),
     ('R', "k|$K|$K, $T|$T"),
+    ('L', "nil|new().k|m.k|f(m)|f(m, new().k)"),
     ('C', "flip()|KEYS[2]|not t.k"),
 ];
 
 /// In a library, these variables outlive a call.
 const SHARED: &str = "local m, on = {t = {}} local function flip() on = not on return on end
-    local function f(t, k) return k, t end function m.f(t, k) redis.pcall(@, k) return t.k end";
+    local function f(t, k) return k, t end function m.f(t, k) redis.pcall(@, k) return t.k end
+    local function new() return {n = 1} end local g = $L";
 const BODY: &str =
     "local k, t, u = KEYS[1], {k = KEYS[1], n = 1}, {} $B for _ = 1, #ARGV do $B redis.pcall(@, $K) end";
 

@@ -6,6 +6,9 @@ use std::mem;
 use super::tokens::Token::{self, End, Symbol, Word};
 use super::{Argument, Reader, Role, Table, Target, UNKNOWN, UNKNOWNS, Value};
 
+/// More results of one function are not followed.
+const RESULTS_MAX: usize = 16;
+
 /// A function, from its parameters to its `end`, and the variables that it sees.
 #[derive(Clone)]
 pub(super) struct Closure<'t, 'a> {
@@ -160,11 +163,15 @@ impl<'a> Reader<'_, 'a> {
     }
 
     fn results(&mut self, returns: &[Vec<Value<'a>>]) -> Option<Value<'a>> {
-        if returns.iter().flatten().any(|value| value.first() != Some(*value)) {
+        let count = returns.iter().map(Vec::len).max().unwrap_or(0);
+        if !self.is_thorough
+            || count > RESULTS_MAX
+            || returns.iter().flatten().any(|value| value.first() != Some(*value))
+        {
             return self.escape_all(&returns.concat()).map(|_| UNKNOWNS);
         }
         let mut results = Vec::new();
-        for place in 0..returns.iter().map(Vec::len).max().unwrap_or(0) {
+        for place in 0..count {
             let mut values =
                 returns.iter().filter_map(|values| values.get(place)).filter(|it| **it != Value::Nil);
             let first = values.next().copied().unwrap_or(Value::Nil);

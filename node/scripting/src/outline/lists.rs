@@ -67,7 +67,7 @@ impl<'a> Reader<'_, 'a> {
         }
         let is_key = |element: &Value<'_>| matches!(element.if_any(), Value::Plain(Key(_) | Keys));
         let may_be_record =
-            self.follows_records && names.len() == elements.len() && !self.widened.contains_key(&site);
+            self.is_thorough && names.len() == elements.len() && !self.widened.contains_key(&site);
         if may_be_record
             && (self.outlives_call() || self.records.contains(&site) || !elements.iter().all(is_key))
         {

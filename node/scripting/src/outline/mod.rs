@@ -60,21 +60,21 @@ const READINGS_MAX: usize = 64;
 /// The outline of a script, or of one `function` of a library; `None` if it cannot be told for certain.
 pub(crate) fn read<'a>(code: &'a [u8], function: Option<&'a str>) -> Option<Outline<'a>> {
     let tokens = tokens::tokens(code)?;
-    // The functions in a record are read at each call, which can take too long.
+    // A function in a record or a result is read at each call, which can take too long.
     read_tokens(&tokens, function, true).or_else(|| read_tokens(&tokens, function, false))
 }
 
 fn read_tokens<'a>(
     tokens: &[Token<'a>],
     function: Option<&'a str>,
-    follows_records: bool,
+    is_thorough: bool,
 ) -> Option<Outline<'a>> {
     let (mut widened, mut fuel) = (BTreeMap::new(), (tokens.len() + 1) * READINGS_MAX);
     let mut records = BTreeSet::new();
     loop {
         let mut reader = Reader {
             rest: tokens,
-            follows_records,
+            is_thorough,
             wanted: function,
             role: if function.is_some() { Role::Loading } else { Role::Called },
             fuel: fuel.checked_sub(tokens.len())?,
@@ -137,10 +137,11 @@ struct Reader<'t, 'a> {
     /// The closures that may be called from anywhere, and are still to be read.
     escaped: Vec<usize>,
     lists: Vec<Vec<Value<'a>>>,
-    follows_records: bool,
+    /// It follows records, and the results of functions.
+    is_thorough: bool,
     /// The tables that begin empty and have turned out to be records.
     records: BTreeSet<Site>,
-    fields: BTreeMap<(Site, &'a str), Value<'a>>,
+    fields: BTreeMap<(records::Record, &'a str), Value<'a>>,
     widened: BTreeMap<Site, Value<'a>>,
     has_widened: bool,
     /// The function to read, if the code is a library.

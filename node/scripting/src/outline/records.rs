@@ -3,7 +3,7 @@
 
 use super::{Argument, Reader, Role, Site, Table, UNKNOWN, Value};
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {
     pub(super) site: Site,
     /// It may still be there in a later call, which declares other keys.
@@ -54,7 +54,7 @@ impl<'a> Reader<'_, 'a> {
                 let variable = self.variable_of(record, name, value)?;
                 self.change(variable, value)
             }
-            Value::Table(Table::Collected, site) if !is_key && self.follows_records => {
+            Value::Table(Table::Collected, site) if !is_key && self.is_thorough => {
                 self.records.insert(site);
                 Some(())
             }
@@ -69,10 +69,12 @@ impl<'a> Reader<'_, 'a> {
         name: &'a str,
         value: Value<'a>,
     ) -> Option<(&'a str, Value<'a>)> {
-        if !self.fields.contains_key(&(record.site, name)) {
+        if !self.fields.contains_key(&(record, name)) {
+            // As with a variable, it must not become a key, not even by the widening of a place that both kinds use.
+            let value = if record.is_kept && value == Value::Nil { UNKNOWN } else { value };
             let value = self.widened(name.as_ptr().addr(), value)?;
-            self.fields.insert((record.site, name), value);
+            self.fields.insert((record, name), value);
         }
-        self.fields.get_key_value(&(record.site, name)).map(|((_, declared), value)| (*declared, *value))
+        self.fields.get_key_value(&(record, name)).map(|((_, declared), value)| (*declared, *value))
     }
 }

@@ -25,6 +25,10 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
 fn the_keys_of_calls_are_followed_through_variables_and_loops() {
     for (code, expected) in [
         ("return 1", ""),
+        (
+            "local function f() return {KEYS[1], 1} end local function g() g(f()) end g() redis.call('ttl', KEYS[1])",
+            "ttl K",
+        ),
         ("if next(KEYS) then redis['call']('ttl', KEYS[1] or '') end", "ttl K1?"),
         ("table.sort(KEYS) redis.call('ttl', KEYS[1])", "ttl K"),
         ("local a, b = assert(KEYS[1], 'no key'), assert(KEYS[2]) redis.call('del', a, b)", "del K K"),
@@ -328,6 +332,17 @@ fn what_a_library_keeps_between_calls_is_no_key() {
             redis.register_function('other', function(keys) {other} end)"
         );
         assert_eq!(outline_of(&library, Some("wanted")).as_deref(), Some("get ?"), "{library}");
+    }
+}
+
+#[test]
+fn code_that_runs_both_at_loading_and_in_a_call_makes_no_kept_value_a_key() {
+    for (loading, call) in [("new().key", "local job = new()"), ("get({})", "local job = {n = 1} get(job)")] {
+        let library = format!(
+            "local function new() return {{n = 1}} end local function get(job) return job.key end local kept = {loading}
+            redis.register_function('f', function(keys) {call} job.key = keys[1] kept = kept or keys[1] redis.call('get', kept) end)"
+        );
+        assert_eq!(outline_of(&library, Some("f")).as_deref(), Some("get ?"), "{library}");
     }
 }
 
