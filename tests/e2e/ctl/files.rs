@@ -68,6 +68,24 @@ fn a_damaged_log_takes_all_cores_back_to_one_state() {
 }
 
 #[test]
+fn garbage_after_a_base_file_and_a_cut_before_the_last_start_are_named() {
+    let (mut server, ingress) = server(&["--appendonly", "yes", "--save", ""]);
+    let aof = server.folder.join(format!("{}/appendonlydir", server.port));
+    let (base, log) = (find(&aof, ".base."), find(&aof, ".incr."));
+    Client::connect(ingress).line("MSET a 1 b 1");
+    assert!(server.end());
+    let [snapshot, first_run] = [&base, &log].map(|path| fs::read(path).expect("it exists"));
+    fs::write(&base, [&snapshot[..], b"garbage\n"].concat()).expect("a file of ours");
+    fails_with(0, &["check", text(&server.folder)], text(&base));
+    fs::write(&base, snapshot).expect("a file of ours");
+    restarted(&mut server, ingress).line("MSET a 2 b 2");
+    assert!(server.end());
+    fs::write(&log, &first_run).expect("a file of ours");
+    let place = format!(".incr.aof ends at offset {}, before the last start", first_run.len());
+    assert!(server.restart(&[]).is_err_and(|log| log.contains(&place)));
+}
+
+#[test]
 fn a_point_in_time_undoes_a_flush() {
     let (mut server, ingress) = server(&["--appendonly", "yes", "--aof-timestamp-enabled", "yes"]);
     let mut client = Client::connect(ingress);
