@@ -285,10 +285,12 @@ impl Cluster {
     }
 
     /// Whether this replica has data, and its restarted `master` none.
-    fn is_only_copy(&self, master: &Node) -> bool {
+    fn is_only_copy(&self, master: &Node, request: &Heartbeat) -> bool {
         if self.config.is_group {
-            // Only a process without data has the offset 0.
-            return master.offset == 0 && self.replication.offset > 0;
+            // Only a process without data has the offset 0. But its snapshot may show that the keys were deleted.
+            let were_deleted =
+                || self.replication.position.generation != 0 && self.is_behind_snapshot(request);
+            return master.offset == 0 && self.replication.offset > 0 && !were_deleted();
         }
         let is_only_copy = master.stored == Some(Stored::Nothing)
             && matches!(self.stored(), Some(Stored::Snapshot | Stored::Aof));
@@ -304,7 +306,7 @@ impl Cluster {
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
         }
-        let is_only_copy = self.is_only_copy(&self.nodes[master]);
+        let is_only_copy = self.is_only_copy(&self.nodes[master], request);
         let has_data = self.has_newer_data_than(&self.nodes[master], request) || is_only_copy;
         let is_better = flags & own_flag::NO_AOF != 0 && (self.in_sync.has_loaded_aof || is_only_copy)
             || self.has_better_log(&self.nodes[master]);
