@@ -143,6 +143,8 @@ pub enum Effect {
     BecomeMaster,
     /// No replica replaces this master after its restart. It goes on with the data that it has loaded.
     ContinueAsMaster,
+    /// Reply to no client until the save of this event is on disk.
+    HoldRepliesUntilSaved,
     /// Delete the whole data set (CLUSTER RESET of a replica).
     FlushData,
     /// Pause writes by clients, then call [`crate::Cluster::clients_paused`].

@@ -455,16 +455,20 @@ fn a_handover_waits_for_a_replica_that_is_reconnecting() {
 }
 
 #[test]
-fn a_replica_that_has_left_the_in_sync_set_does_not_replace_a_newer_snapshot() {
-    let [mut master, replica, _witness] = trio("--synchronous-replication-timeout 1000");
-    master.expect("INCR a", ":1");
-    replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
-    master.expect("CLIENT KILL TYPE replica;INCR a;SAVE", "+OK");
-    master.process.kill();
-    master.process.restart(&[]).unwrap();
-    wait_until("one of them goes on", || {
-        replica.process.log().contains("restarted with older data")
-            || login(master.ingress).line("GET a").text() == "2"
-    });
-    master.expect("GET a", "2");
+fn a_replica_that_has_left_the_in_sync_set_does_not_replace_newer_files() {
+    for (more, write, keys) in
+        [("", "SET b 1;SAVE", ":2"), ("", "FLUSHALL;SAVE", ":0"), ("--appendonly yes", "SET b 1", ":2")]
+    {
+        let [mut master, replica, _witness] = trio(more);
+        master.expect("INCR a", ":1");
+        replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+        master.order("CONFIG SET synchronous-replication-timeout 500", "+OK");
+        master.expect(&format!("CLIENT KILL TYPE replica;{write}"), "+OK");
+        master.process.kill();
+        master.process.restart(&[]).unwrap();
+        wait_until("one of them serves", || {
+            !login(master.ingress).line("EXISTS a").to_string().starts_with('-')
+        });
+        master.expect("EXISTS a b", keys);
+    }
 }

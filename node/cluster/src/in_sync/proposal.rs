@@ -7,6 +7,7 @@ use base::NodeId;
 
 use super::kind;
 use super::set::{self, InSyncSet, Version};
+use crate::effects::Effect;
 use crate::in_sync::Roster;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
@@ -265,7 +266,9 @@ impl Cluster {
             (proposal.is_accepted, proposal.awaited) = (true, replicas);
         }
         if !std::mem::take(&mut self.in_sync.leaving).is_empty() {
-            self.save_later(false);
+            // After a restart, this master would give way to them, although they lack what it acknowledges from here on.
+            self.save_later(true);
+            self.effects.push_back(Effect::HoldRepliesUntilSaved);
         }
         // What this master has lost in a restart is gone by now, and it has all that it acknowledges from here on.
         if self.restart.is_none() {

@@ -481,3 +481,11 @@ fn a_shutdown_does_not_wait_until_a_member_without_a_link_has_left_the_set() {
     net.with(0, |node, now| node.leave(true, now));
     assert!(!net.nodes[0].awaits_successor());
 }
+
+#[test]
+fn replies_wait_until_the_removal_of_a_member_is_on_disk() {
+    let mut net = cluster(3, &[3]);
+    net.seen.clear();
+    keep(&mut net, &[]);
+    assert!(net.seen.contains(&(0, cluster::Effect::HoldRepliesUntilSaved)));
+}

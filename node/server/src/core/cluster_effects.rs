@@ -140,6 +140,7 @@ impl Core {
                 pubsub::shard_changed(self);
             }
             Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
+            Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
                 replication::unfollow(self);

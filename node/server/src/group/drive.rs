@@ -208,7 +208,7 @@ fn apply_effects(core: &mut Core) -> bool {
             Effect::Close { link } => core.node.close_link(link),
             Effect::PauseClients { .. } => member(core).hands_over = true,
             Effect::ResumeClients => member(core).hands_over = false,
-            // The role is read from the state, and the rest concerns slots and siblings.
+            // The role and the saves that replies wait for are read from the state. The rest concerns slots and siblings.
             _ => {}
         }
     }

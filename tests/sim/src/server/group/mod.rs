@@ -130,20 +130,7 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
                 play::act(world, Step { action, machine, length, ..step }, dice).await;
             }
         }
-        Action::Resync => {
-            let shuts_down = dice.chance(50);
-            if shuts_down {
-                world
-                    .order(first, format!("CONFIG SET repl-diskless-sync-delay {}", dice.between(1, 4)))
-                    .await;
-            }
-            world.order(Node::ingress(machine), "DEBUG CHANGE-REPL-ID").await;
-            world.order(Node::ingress(machine), "CLIENT KILL TYPE replica").await;
-            if shuts_down {
-                kernel::sleep(step.length).await;
-                shut_down(world, step);
-            }
-        }
+        Action::Resync => resynchronize(world, step, dice).await,
         Action::Rewrite => _ = world.order(first, "BGREWRITEAOF").await,
         Action::Shutdown => shut_down(world, step),
         Action::MoveSlots => {
@@ -163,6 +150,29 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Replace => replace(world, step),
         Action::Dismiss => dismiss(world, step, dice).await,
         _ => play::act(world, step, dice).await,
+    }
+}
+
+/// Has the replicas synchronize again. At times they must wait for that, and the master ends meanwhile.
+async fn resynchronize(world: &'static World, step: Step, dice: &mut Dice) {
+    let (ends, ingress) = (dice.chance(70), Node::ingress(step.machine));
+    if ends {
+        let order = format!(
+            "CONFIG SET repl-diskless-sync-delay {} shutdown-timeout {}",
+            dice.between(1, 4),
+            dice.pick(&[0, 10])
+        );
+        world.order(Node::core(step.machine, 0), order).await;
+    }
+    world.order(ingress, "DEBUG CHANGE-REPL-ID").await;
+    world.order(ingress, "CLIENT KILL TYPE replica").await;
+    if ends {
+        // A write ends when the replicas have left the in-sync set.
+        client(world, Step { length: step.length / dice.pick(&[1, 100]), ..step }, dice).await;
+        match dice.pick(&[Ending::Shutdown, Ending::Shutdown, Ending::Crash, Ending::PowerCut]) {
+            Ending::Shutdown => shut_down(world, step),
+            how => _ = faults::crash(world, step.machine, how, step.length),
+        }
     }
 }
 
