@@ -167,6 +167,8 @@ fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
     shared.commits.cancel_and_wait();
     migration::collect_moving_slots(core, &cores);
     let reports = core.on_cores(&cores, |core| {
+        // The position in the snapshot of a group must include the writes of this iteration.
+        core.publish_journal();
         let is_requested = end_if_over(core);
         let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
         let current = if is_forced { None } else { current_file(core) };
