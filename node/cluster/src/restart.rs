@@ -145,7 +145,7 @@ impl Cluster {
         }
         let Some(best) = best.or(last_resort) else { return false };
         if self.nodes[best].stored == Some(Stored::Loading) {
-            restart.since = now;
+            self.await_replica(self.nodes[best].label(), restart, now);
             return true;
         }
         if !self.reaches_majority() {
@@ -193,15 +193,18 @@ impl Cluster {
         } else {
             Mark::RestartAwaitsSilentReplica
         });
+        self.await_replica(silent.label(), restart, now);
+        true
+    }
+
+    fn await_replica(&mut self, label: String, restart: &mut Restart, now: u64) {
         restart.since = now;
         if now >= restart.next_warning {
             restart.next_warning = now + WARN_MS;
             self.log_warning(format!(
-                "Waiting for the replica {}, because it may have newer data. If it is gone for good, CLUSTER FORGET it.",
-                silent.label()
+                "Waiting for the replica {label}, because it may have newer data. If it is gone for good, CLUSTER FORGET it."
             ));
         }
-        true
     }
 
     /// Asks the best of the replicas that have all acknowledged writes, if one answers.

@@ -304,7 +304,7 @@ fn a_master_without_files_waits_while_its_replica_loads() {
         let mut net = Net::cluster(3, 3);
         net.restart_with(&[(3, Stored::Loading), (0, Stored::Nothing)]);
         net.advance(60_000);
-        assert!(net.nodes[0].may_be_stale());
+        assert!(net.nodes[0].may_be_stale() && net.logged(0, "Waiting for the replica"));
         net.nodes[3].set_stored(stored);
         net.advance(3000);
         assert!(!net.nodes[0].may_be_stale());
