@@ -360,6 +360,8 @@ async fn compare_files(world: &'static World, index: usize) {
     }
     let wanted = eventually(async || {
         if !machine.appendonly.get() {
+            // With many keys, the delay would stall the process until it is replaced.
+            answer(world, Node::ingress(index), "CONFIG SET rdb-key-save-delay 0").await?;
             answer(world, Node::ingress(index), "SAVE").await?;
         }
         digests(world, index).await
