@@ -34,7 +34,7 @@ pub(crate) type Successors = BTreeMap<ProcessId, bool>;
 pub(crate) struct Leaving {
     since: u64,
     asked: Vec<NodeId>,
-    /// Those of them that are asked again if they catch up in time.
+    /// The replicas that are asked, or asked again, if they catch up in time.
     lagging: Vec<NodeId>,
     has_paused: bool,
     /// The replica that was asked last, and when; `None` if none is left.
@@ -75,8 +75,12 @@ impl Cluster {
 
     /// Not by the flag FAIL, which a replica that has just restarted may still have.
     fn can_succeed(&self, node: &Node, now: u64) -> bool {
-        let is_there = node.inbound.is_some() && now <= node.data_received + self.config.node_timeout;
-        is_there && node.is_ringmaster && !node.sibling && !node.flags.has(Flags::NOFAILOVER)
+        node.inbound.is_some() && self.can_be_asked(node, now) && !node.flags.has(Flags::NOFAILOVER)
+    }
+
+    /// Whether it could if its link had not just been closed.
+    fn is_reconnecting(&self, node: &Node, now: u64) -> bool {
+        node.inbound.is_none() && self.can_be_asked(node, now) && self.may_return_to_take_over(node)
     }
 
     /// Called at every tick: tells the siblings if the possible successors have changed. What a leaving node has told
@@ -140,7 +144,14 @@ impl Cluster {
         let next = self.next_successor(now);
         let Some(leaving) = &mut self.leaving else { return };
         leaving.successor = next.map(|replica| (self.nodes[replica].id, now));
-        let Some(replica) = next else { return };
+        let Some(replica) = next else {
+            for replica in self.myself().replicas.clone() {
+                if self.is_reconnecting(&self.nodes[replica], now) {
+                    self.await_reconnection(self.nodes[replica].id, now);
+                }
+            }
+            return;
+        };
         leaving.asked.push(self.nodes[replica].id);
         self.log_notice(format!(
             "Asking replica {} to take over before the shutdown.",
@@ -159,11 +170,24 @@ impl Cluster {
         }
     }
 
+    fn await_reconnection(&mut self, replica: NodeId, now: u64) {
+        // An in-sync replica has every write, and takes over after the exit. To wait would get it out of the set.
+        let waits = !self.has_in_sync_set();
+        let Some(leaving) = self.leaving.as_mut().filter(|_| waits) else { return };
+        leaving.lagging.push(replica);
+        // Further writes would be lost if it does not catch up.
+        if !std::mem::replace(&mut leaving.has_paused, true) && self.manual.replica.is_none() {
+            self.effects.push_back(Effect::PauseClients { until: now + 2 * RECONNECT_MS });
+        }
+    }
+
     fn check_lagging(&mut self, now: u64) {
         let Some(mut leaving) = self.leaving.take() else { return };
         let is_in_time = now < leaving.since + RECONNECT_MS && self.myself().is_master();
         let present = |id: &NodeId| self.find_node(*id).filter(|node| self.can_succeed(node, now));
-        leaving.lagging.retain(|id| is_in_time && present(id).is_some());
+        let is_reconnecting =
+            |id: &NodeId| self.find_node(*id).is_some_and(|node| self.is_reconnecting(node, now));
+        leaving.lagging.retain(|id| is_in_time && (present(id).is_some() || is_reconnecting(id)));
         let ready =
             leaving.lagging.extract_if(.., |id| present(id).is_some_and(|node| !node.is_unready)).next();
         leaving.asked.retain(|id| Some(*id) != ready);
@@ -211,14 +235,8 @@ impl Cluster {
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {
             self.log_notice(format!("Replica {} is unable to take over.", self.nodes[replica].label()));
-            // An in-sync replica has every write, and takes over after the exit. To wait would get it out of the set.
-            let waits = flags & own_flag::NOT_YET != 0 && !self.has_in_sync_set();
-            if let Some(leaving) = self.leaving.as_mut().filter(|_| waits) {
-                leaving.lagging.push(id);
-                // Further writes would be lost if it does not catch up.
-                if !std::mem::replace(&mut leaving.has_paused, true) && self.manual.replica.is_none() {
-                    self.effects.push_back(Effect::PauseClients { until: now + 2 * RECONNECT_MS });
-                }
+            if flags & own_flag::NOT_YET != 0 {
+                self.await_reconnection(id, now);
             }
             self.ask_next_successor(now);
         }

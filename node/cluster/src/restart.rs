@@ -160,7 +160,8 @@ impl Cluster {
         true
     }
 
-    fn can_be_asked(&self, node: &Node, now: u64) -> bool {
+    /// Whether a replica is there and understands a request to take over.
+    pub(crate) fn can_be_asked(&self, node: &Node, now: u64) -> bool {
         node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
     }
 

@@ -363,3 +363,12 @@ fn a_replica_migrates_only_while_its_master_has_the_data() {
     net.advance(1000);
     assert!(has_migrated(&net));
 }
+
+#[test]
+fn a_shutdown_does_not_wait_for_a_replica_that_has_exited() {
+    let mut net = shards(|_| {});
+    net.kill(3);
+    net.with(0, |node, now| node.leave(true, now));
+    net.advance(300);
+    assert!(!net.nodes[0].awaits_successor());
+}
