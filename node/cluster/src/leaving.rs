@@ -2,7 +2,7 @@
 //!
 //! The master sends MFSTART to its best replica outside the process. The replica starts an ordinary manual failover,
 //! which loses no write, or declines; then the next one is asked. Redis and Valkey ignore an MFSTART from a master, so
-//! they are not asked.
+//! they are not asked. An asynchronous master pauses its clients and waits briefly for a replica that is reconnecting.
 //!
 //! If the process has all masters, its ingress serves every key. So they all ask the replicas in one other process
 //! first, the *heir*. Only a master hears often enough from its replicas, so the masters keep each other informed, and

@@ -7,7 +7,8 @@
 //! awaited as long as a slot migration would wait for it (`successors`).
 //!
 //! With `synchronous-replication`, the members of its in-sync set have every acknowledged write. So it waits for them
-//! without a time limit, until one takes over or all have said that they have lost their data too.
+//! without a time limit, until one takes over or all have said that they have lost their data too. Any other replica is
+//! added to the set only after it has confirmed that its data is newer.
 
 use std::collections::BTreeSet;
 

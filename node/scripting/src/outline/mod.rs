@@ -86,7 +86,7 @@ fn read_tokens<'a>(
         reader.expect(End)?;
         reader.enter_escaped()?;
         if reader.records != records {
-            // This reading has lost track of whatever came near them.
+            // It took the new records for unknown tables, and so has widened too much.
             reader.widened.clear();
         } else if !reader.has_widened {
             let Reader { calls, discarded, may_last, .. } = reader;

@@ -70,7 +70,7 @@ impl<'a> Reader<'_, 'a> {
         value: Value<'a>,
     ) -> Option<(&'a str, Value<'a>)> {
         if !self.fields.contains_key(&(record, name)) {
-            // As with a variable, it must not become a key, not even by the widening of a place that both kinds use.
+            // Nil could be widened to a key by code that also runs in a call, and the library could keep that key.
             let value = if record.is_kept && value == Value::Nil { UNKNOWN } else { value };
             let value = self.widened(name.as_ptr().addr(), value)?;
             self.fields.insert((record, name), value);
