@@ -25,7 +25,7 @@ mod scan;
 mod stream;
 mod write;
 
-pub use checksum::{Checksum, NO_CHECKSUM};
+pub use checksum::{CHECKSUM_FOLLOWS, Checksum, NO_CHECKSUM};
 pub use history::{History, Place};
 pub use manifest::{Entry, Format, Kind, Manifest, ManifestError};
 pub use marks::{Anchor, Mark, Relation, write_share};

@@ -24,7 +24,7 @@ pub enum Item<'a> {
 }
 
 /// Where the part of a file ends that can be loaded.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Default, Clone, Copy)]
 pub struct End {
     /// The offset after its last command or annotation, outside of a transaction.
     pub valid: u64,
@@ -32,18 +32,25 @@ pub struct End {
     pub is_corrupt: bool,
     /// The offset of a checksum that does not match the bytes from `valid` on.
     pub bad_checksum: Option<u64>,
+    /// The file has announced a checksum, and ends before it.
+    pub lacks_checksum: bool,
 }
 
 impl End {
-    /// The sentences about a bad checksum, after a space; otherwise nothing.
+    /// The sentences about a bad or missing checksum, after a space; otherwise nothing.
     pub fn describe_checksum(&self) -> String {
-        self.bad_checksum.map_or(String::new(), |offset| {
-            format!(
-                " The checksum at offset {offset} does not match. If you have edited the commands before it, replace its \
-                 line with {}.",
-                checksum::NO_CHECKSUM.trim_end()
-            )
-        })
+        let (valid, waiver) = (self.valid, checksum::NO_CHECKSUM.trim_end());
+        match self.bad_checksum {
+            Some(offset) => format!(
+                " The checksum at offset {offset} does not match. If you have edited or removed commands before it, \
+                 replace its line with {waiver}."
+            ),
+            None if self.lacks_checksum => format!(
+                " Its commands end at offset {valid}, and the checksum is missing. To load only these, end the file there \
+                 with the line {waiver}."
+            ),
+            None => String::new(),
+        }
     }
 }
 
@@ -76,18 +83,21 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
     // `sum` is that of the bytes from `summed` on.
     let (mut sum, mut summed, mut bad_checksum, mut unchecked) =
         (Checksum::default(), range.start, None, Vec::new());
-    let (mut valid, mut in_multi) = (range.start, false);
+    let (mut valid, mut in_multi, mut announced) = (range.start, false, None);
     let is_corrupt = walk(&mut file, range.clone(), step, |offset, bytes, command| {
         let next = offset + bytes.len() as u64;
-        match (command, command.map_or_else(|| sum.matches(bytes), |_| None)) {
+        match (command, command.map_or_else(|| sum.accept(bytes), |_| None)) {
             (Some(name), _) if bytes.ends_with(b"\r\n") => {
                 in_multi ^= name.eq_ignore_ascii_case(if in_multi { b"exec" } else { b"multi" });
                 sum.add(bytes);
             }
-            (None, Some(true)) => (sum, summed) = (Checksum::default(), next),
+            (None, Some(true)) => {
+                sum.advance();
+                summed = next;
+            }
             (None, None) if checksum::is_waiver(bytes) => {
                 unchecked.push((summed..offset, false));
-                (sum, summed) = (Checksum::default(), next);
+                (sum, summed) = (Checksum::after_waiver(), next);
             }
             (None, None) if Mark::parse(bytes).is_some() => sum.add(bytes),
             (_, matches) => {
@@ -95,10 +105,17 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
                 return false;
             }
         }
+        announced = announced.or((bytes == checksum::CHECKSUM_FOLLOWS).then_some(offset));
         valid = if in_multi { valid } else { next };
         true
     })?;
-    let damage = |start: u64, at| End { valid: start.min(valid), is_corrupt: true, bad_checksum: Some(at) };
+    let lacks_checksum = announced.is_some_and(|offset| summed <= offset);
+    let damage = |start: u64, at| End {
+        valid: start.min(valid),
+        is_corrupt: true,
+        bad_checksum: Some(at),
+        lacks_checksum,
+    };
     unchecked.extend(bad_checksum.is_none().then_some((summed..range.end, is_corrupt)));
     for (range, is_corrupt) in unchecked {
         let bytes = BufReader::with_capacity(step, part(&mut file, &range)?);
@@ -106,7 +123,7 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
             return Ok(damage(range.start, range.start + offset));
         }
     }
-    Ok(bad_checksum.map_or(End { valid, is_corrupt, bad_checksum }, |at| damage(summed, at)))
+    Ok(bad_checksum.map_or(End { valid, is_corrupt, bad_checksum, lacks_checksum }, |at| damage(summed, at)))
 }
 
 fn part<F: Read + Seek>(mut file: F, range: &Range<u64>) -> io::Result<Take<F>> {
@@ -157,11 +174,18 @@ mod tests {
         out
     }
 
-    fn summed(mut bytes: Vec<u8>) -> Vec<u8> {
+    fn summed(bytes: Vec<u8>) -> Vec<u8> {
+        in_series([bytes]).concat()
+    }
+
+    fn in_series<const N: usize>(writes: [Vec<u8>; N]) -> [Vec<u8>; N] {
         let mut sum = Checksum::default();
-        sum.add(&bytes);
-        sum.write(|piece| bytes.extend(piece));
-        bytes
+        writes.map(|mut bytes| {
+            sum.add(&bytes);
+            sum.write(|piece| bytes.extend(piece));
+            sum.advance();
+            bytes
+        })
     }
 
     fn end_of(file: &[u8]) -> End {
@@ -172,8 +196,24 @@ mod tests {
     fn writes(len: usize) -> [Vec<u8>; 3] {
         let transaction =
             [b"#X:1P11\r\n*1\r\n$5\r\nMULTI\r\n", &set(b"1")[..], b"*1\r\n$4\r\nEXEC\r\n"].concat();
-        [transaction, set(&vec![b'v'; len]), [b"#TS:", &vec![b'1'; len % 20][..], b"\r\n"].concat()]
-            .map(summed)
+        in_series([
+            transaction,
+            set(&vec![b'v'; len]),
+            [b"#TS:", &vec![b'1'; len % 20][..], b"\r\n"].concat(),
+        ])
+    }
+
+    #[test]
+    fn a_write_that_is_missing_or_repeated_is_damage_until_the_next_checksum_is_waived() {
+        let writes = in_series([(); 260].map(|()| set(b"same")));
+        assert!(!end_of(&writes.concat().repeat(2)).is_corrupt);
+        for (count, next) in (1..259).flat_map(|at| [(at - 1, at), (at + 1, at)]) {
+            let before = writes[..count].concat();
+            let end = end_of(&[&before[..], &writes[next..].concat()].concat());
+            assert_eq!((end.valid, end.is_corrupt), (before.len() as u64, true), "{next} after {count}");
+            let waived = [before, set(b"same"), NO_CHECKSUM.into(), writes[next + 1..].concat()].concat();
+            assert_eq!(end_of(&waived).valid, waived.len() as u64);
+        }
     }
 
     #[test]

@@ -189,8 +189,9 @@ impl Log {
             }
             if base.name.ends_with(".base.aof") {
                 let end = File::open(&path).and_then(|file| aof::check(file, 0..u64::MAX, READ_BYTES));
+                let end = end.map_err(unreadable)?;
                 // Any other damage is for the loader to find.
-                if let end @ End { bad_checksum: Some(_), .. } = end.map_err(unreadable)? {
+                if end.bad_checksum.is_some() || end.lacks_checksum {
                     return Err(refusal::damaged_base(&path, &end));
                 }
             }
@@ -209,7 +210,15 @@ impl Log {
         manifest.incremental().iter().map(|file| folder.join(&file.name)).try_for_each(|path| {
             self.add_file(&path, limit, !is_alone || may_rewind(config))
                 .map_err(|e| refusal::unreadable(&path, &e, is_alone))
-        })
+        })?;
+        // Redis can write an empty base file, but a rewrite of this server cannot.
+        let is_own_rewrite = self.first_anchor.as_ref().is_some_and(|anchor| anchor.position > 0);
+        match self.base.as_ref().filter(|path| fs::metadata(path).is_ok_and(|file| file.len() == 0)) {
+            Some(path) if is_own_rewrite => {
+                Err(refusal::damaged_base(path, &End { lacks_checksum: true, ..End::default() }))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The marks take a second pass over the file.

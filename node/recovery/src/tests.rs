@@ -99,7 +99,7 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
     let files = DataFiles::of(config, Path::new(&core.to_string()));
     let mut home = Home { files, node: "node".to_owned(), ..Home::default() };
     let end_file = |home: &mut Home, valid, is_corrupt| {
-        home.log.end_file(Path::new("incr"), End { valid, is_corrupt, bad_checksum: None }, 100);
+        home.log.end_file(Path::new("incr"), End { valid, is_corrupt, ..End::default() }, 100);
     };
     for (offset, (word, number)) in (0..).zip(words(text)) {
         let mut add = |item| home.log.add(home.log.files.len(), item, Default::default());

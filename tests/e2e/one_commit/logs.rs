@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use kit::{Client, copy_folder, free_ports, ringmaster, run, standalone_peer, wait_until};
+use kit::{Client, binary, copy_folder, free_ports, ringmaster, run, standalone_peer, wait_until};
 
 use super::{Pair, assert_names};
 
@@ -130,7 +130,7 @@ fn a_flipped_bit_in_the_last_write_is_named_by_the_server_and_the_tool() {
 }
 
 #[test]
-fn a_flipped_bit_in_a_base_file_of_commands_is_named() {
+fn damage_to_a_base_file_of_commands_is_named() {
     let mut pair = Pair::start(&["--appendonly", "yes", "--aof-use-rdb-preamble", "no"]);
     pair.ask("MSET a 1000.00000000 b 2");
     pair.ask("BGREWRITEAOF");
@@ -143,12 +143,37 @@ fn a_flipped_bit_in_a_base_file_of_commands_is_named() {
         fs::write(&path, base.replace(right, wrong)).unwrap();
         assert_names(&pair.refusal(&[]), &["2.base.aof", &format!("checksum at offset {}", commands.len())]);
     }
+    for len in [0, commands.rfind('*').unwrap(), commands.len()] {
+        fs::write(&path, &base[..len]).unwrap();
+        assert_names(&pair.refusal(&[]), &["2.base.aof", &format!("offset {len},"), "#NOSUM"]);
+    }
+    assert!(
+        !run(binary("ringmaster-ctl").to_str().unwrap(), &["check", path.to_str().unwrap()]).status.success()
+    );
     // Earlier versions wrote no checksum.
-    for end in ["#NOSUM\r\n", ""] {
-        fs::write(&path, commands.replace("1000.", "9000.") + end).unwrap();
+    for unchecked in [format!("{commands}#NOSUM\r\n"), commands.replace("#SUM\r\n", "")] {
+        fs::write(&path, unchecked.replace("1000.", "9000.")).unwrap();
         pair.restart(&[]);
         assert_eq!(pair.ask("MGET a b"), "*[9000.00000000, 2]");
         pair.process.kill();
+    }
+}
+
+#[test]
+fn a_write_that_is_missing_or_repeated_with_its_checksum_is_named() {
+    let mut pair = Pair::with_aof("no");
+    pair.rewrite();
+    for line in ["MSET a 1 b 1", "MSET d middle c 2", "MSET a 3 b 3"] {
+        pair.ask(line);
+    }
+    pair.process.kill();
+    let log = pair.log(1);
+    let ends =
+        Vec::from_iter(log.match_indices("\n#=").map(|(at, _)| at + log[at..].find('\r').unwrap() + 2));
+    let index = ends.partition_point(|end| *end < log.find("middle").unwrap());
+    for (until, from) in [(ends[index], ends[index - 1]), (ends[index - 1], ends[index])] {
+        fs::write(pair.log_path(1), [&log[..until], &log[from..]].concat()).unwrap();
+        assert_names(&pair.refusal(&[]), &[&format!("incr.aof at offset {until},"), "#NOSUM"]);
     }
 }
 
@@ -329,7 +354,17 @@ fn damage_is_named_with_its_offset_and_the_advice_gives_a_whole_state() {
 
 #[test]
 fn redis_and_valkey_load_the_aof_of_a_core() {
+    load_in_peers("yes");
+}
+
+#[test]
+fn redis_and_valkey_load_a_base_file_of_commands() {
+    load_in_peers("no");
+}
+
+fn load_in_peers(rdb_preamble: &str) {
     let mut pair = Pair::with_aof("always");
+    assert_eq!(pair.ask(&format!("CONFIG SET aof-use-rdb-preamble {rdb_preamble}")), "+OK");
     pair.ask("MSET a 0 b 0");
     pair.rewrite();
     for line in ["SET a 1", "MSET a 2 b 2", "INCR a", "INCR b", "MSET b 4 d 3"] {

@@ -270,6 +270,8 @@ impl Findings {
                 time.into_iter()
                     .for_each(|time| _ = summary.aux.entry("ctime".to_owned()).or_insert(time.to_string()));
                 if end.valid == size {
+                    let loss = || format!("{} is truncated.{}", path.display(), end.describe_checksum());
+                    self.losses.extend(end.lacks_checksum.then(loss));
                     return Ok(summary);
                 }
                 // Otherwise it may be any kind of file.

@@ -261,7 +261,7 @@ impl Loader {
         }
         let offset = replay.multi_offset().unwrap_or(valid);
         if offset < size {
-            let end = End { valid: offset, is_corrupt, bad_checksum: None };
+            let end = End { valid: offset, is_corrupt, ..End::default() };
             let tail = Tail { path, size, end, is_last: self.files.iter().all(|(_, size, _)| *size == 0) };
             tail.check(core.env.config()).map_err(|refusal| refusal.message)?;
             tail::cut(&tail.path, offset)?;

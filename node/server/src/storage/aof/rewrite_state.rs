@@ -231,10 +231,11 @@ impl Aof {
         let position = self.writer().map_or(self.position, Writer::appended);
         let mut anchor =
             self.links.as_ref().map(|links| links.anchor(position, node, true)).unwrap_or_default();
+        let mut sum = ::aof::Checksum::default();
         if !anchor.is_empty() {
-            let mut sum = ::aof::Checksum::default();
             sum.add(&anchor);
             sum.write(|piece| anchor.extend(piece));
+            sum.advance();
             // Once the older files are gone, a start needs it to find the positions.
             file.write_all(&anchor).and_then(|()| file.sync_data())?;
         }
@@ -250,12 +251,12 @@ impl Aof {
         match &mut self.writer {
             Some(writer) => {
                 self.other_bytes += writer.size();
-                writer.switch_to(file, anchor.len() as u64);
+                writer.switch_to(file, anchor.len() as u64, sum);
             }
             None => {
                 self.links.iter().for_each(Links::open_writer);
                 let syncs = self.closing_writer.as_ref().map_or(0, Writer::syncs);
-                self.writer = Some(Writer::new(file, anchor.len() as u64, syncs).at(position));
+                self.writer = Some(Writer::new(file, anchor.len() as u64, syncs).at(position, sum));
             }
         }
         Ok(())

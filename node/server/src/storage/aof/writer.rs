@@ -88,6 +88,8 @@ pub struct Writer {
     buffer: Reply,
     /// The bytes at the start of the buffer that have their checksum, because a write of them has failed.
     summed: usize,
+    /// That of the next write.
+    sum: Checksum,
     /// The file is from an earlier process, and may end with commands that have no checksum.
     is_inherited: bool,
     /// Bytes of commands ever appended, without annotations: the position. `written` and `synced` count the same bytes,
@@ -118,6 +120,7 @@ impl Writer {
             size,
             buffer: Reply::default(),
             summed: 0,
+            sum: Checksum::default(),
             is_inherited: size > 0,
             appended: 0,
             written: 0,
@@ -133,9 +136,10 @@ impl Writer {
         }
     }
 
-    /// This writer, for a new file of a rewrite that goes on at `position`.
-    pub fn at(self, position: u64) -> Writer {
+    /// This writer, for a new file of a rewrite that goes on at `position`, and with this `sum`.
+    pub fn at(self, position: u64, sum: Checksum) -> Writer {
         Writer {
+            sum,
             appended: position,
             written: position,
             synced: position,
@@ -147,12 +151,12 @@ impl Writer {
 
     /// Continues in `file`, which has `size` bytes of annotations. The caller has [flushed](Writer::flush) everything appended so far, or the old
     /// file [needs a rewrite](Writer::needs_rewrite).
-    pub fn switch_to(&mut self, file: File, size: u64) {
+    pub fn switch_to(&mut self, file: File, size: u64, sum: Checksum) {
         let before = std::mem::replace(&mut self.file, file);
         // An fsync in the ring still refers to the file by its descriptor.
         self.previous_file = self.sync.is_some().then_some(before);
         (self.size, self.switched_at) = (size, Some(self.appended));
-        (self.summed, self.is_inherited) = (0, false);
+        (self.sum, self.summed, self.is_inherited) = (sum, 0, false);
         if let Some(failure) = &mut self.sync_failure {
             failure.is_of_current_file = false;
             // The new base file has what the old file did not take. In the new file it would run twice.
@@ -316,12 +320,13 @@ impl Writer {
     }
 
     fn append_checksum(&mut self) {
-        let (mut sum, mut skipped) = (Checksum::default(), self.summed);
+        let (sum, mut skipped) = (&mut self.sum, self.summed);
         for bytes in self.buffer.segments().map(Segment::bytes) {
             sum.add(bytes.get(skipped..).unwrap_or_default());
             skipped = skipped.saturating_sub(bytes.len());
         }
         sum.write(|piece| self.buffer.raw(piece));
+        sum.advance();
         if std::mem::take(&mut self.is_inherited) {
             self.buffer.insert((0, 0), NO_CHECKSUM.as_bytes());
         }
@@ -470,7 +475,7 @@ mod tests {
         assert_eq!((writer.synced(), writer.error()), (1, Some(libc::EIO)));
         writer.note_rewrite();
         assert!(writer.needs_rewrite(), "a rewrite that began before the failure keeps the file");
-        writer.switch_to(file(), 0);
+        writer.switch_to(file(), 0, Checksum::default());
         append_and_sync(&mut writer, 0);
         assert_eq!(writer.synced(), 1, "the base file is not complete");
         writer.note_rewrite();

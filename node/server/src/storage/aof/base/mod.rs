@@ -5,7 +5,7 @@
 #[cfg(test)]
 mod tests;
 
-use ::aof::{Checksum, write_timestamp};
+use ::aof::{CHECKSUM_FOLLOWS, Checksum, write_timestamp};
 use bytes::Bytes;
 use rdb::{Format, Writer};
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
@@ -31,6 +31,7 @@ impl Format for CommandFormat {
             write_timestamp(&mut note, now_s);
             out.raw(&note);
         }
+        out.raw(CHECKSUM_FOLLOWS);
         for code in &self.functions {
             CommandBuilder::of("FUNCTION").text("LOAD").bytes(code).write(out);
         }
