@@ -121,6 +121,8 @@ marks! {
     MigrateMeetsTwoMasters,
     /// MIGRATE asks a process without replicas to sync the keys.
     MigrateAwaitsTargetAof,
+    /// The reply that a migrating slot is empty waits for the AOF or the replicas.
+    EmptiedSlotAwaitsLogs,
     /// The new owner of a slot takes another epoch, because the source has failed before it confirmed the move.
     ImportOutbidsUnheardSource,
     /// A migration or a pause takes the lock first, so that no script is halfway.

@@ -358,6 +358,27 @@ fn no_key_leaves_before_the_replicas_have_the_rest_of_its_transaction() {
 }
 
 #[test]
+fn a_slot_that_a_client_has_emptied_waits_for_the_replicas() {
+    for kind in [Implementation::Ours, Implementation::Redis8] {
+        let ([source, target], replica) = (pair(&[]), kind.empty());
+        attach(&replica, &source);
+        wait_until("the source knows its replica", || ask(&source, "CLUSTER NODES").contains("slave"));
+        let (id, mut tool) = (ask(&target, "CLUSTER MYID"), Client::connect(source.port));
+        ask(&source, "SET b 1");
+        ask(&source, &format!("CLUSTER SETSLOT {B} MIGRATING {id}"));
+        replica.freeze();
+        ask(&source, "DEL b");
+        assert!(
+            tool.line(&format!("CLUSTER SETSLOT {B} NODE {id} TIMEOUT 100")).text().starts_with("NOREPLICAS")
+        );
+        tool.send(format!("CLUSTER COUNTKEYSINSLOT {B}\r\n").as_bytes());
+        Client::connect(source.port).wait_for_blocked(1);
+        replica.thaw();
+        assert_eq!(tool.read(), Some(Value::Integer(0)));
+    }
+}
+
+#[test]
 fn both_processes_sync_their_aofs_before_migrate_replies() {
     let options = ["--appendonly", "yes", "--appendfsync", "no"];
     let (source, ingress) = (Server::start(1, &options), free_ports(1));

@@ -178,6 +178,25 @@ fn a_write_that_is_missing_or_repeated_with_its_checksum_is_named() {
 }
 
 #[test]
+fn a_slot_that_a_client_has_emptied_leaves_only_when_that_is_synced() {
+    for (step, reply) in
+        [("GETKEYSINSLOT 15495 9", "*[]"), ("COUNTKEYSINSLOT 15495", ":0"), ("SETSLOT 15495 NODE ID", "+OK")]
+    {
+        let pair = Pair::with_aof("no");
+        let (mut source, target) = (pair.core(1), pair.core(0).line("CLUSTER MYID").text());
+        for line in ["SET a 1", &format!("CLUSTER SETSLOT 15495 MIGRATING {target}"), "DEL a"] {
+            source.line(line);
+        }
+        assert_eq!(source.line("WAITAOF 0 0 0").to_string(), "*[:0, :0]");
+        assert_eq!(
+            source.line(&format!("CLUSTER {}", step.replace(" ID", &format!(" {target}")))).to_string(),
+            reply
+        );
+        assert_eq!(source.line("WAITAOF 0 0 0").to_string(), "*[:1, :0]", "{step}");
+    }
+}
+
+#[test]
 fn a_first_start_does_not_import_a_damaged_aof() {
     let mut pair = Pair::with_aof("no");
     pair.ask("SET a right");

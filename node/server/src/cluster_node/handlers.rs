@@ -12,9 +12,11 @@ use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::migration::{await_other_holder, claim_if_emptied, note_listed_keys};
+use crate::migration::{
+    await_emptied, await_other_holder, claim_if_emptied, note_listed_keys, unsynced_before,
+};
 use crate::process::session::SessionId;
-use crate::replication::{Wait, WaitKind};
+use crate::replication::{SYNC_PATIENCE, Wait, WaitKind};
 use crate::telemetry::Fields;
 use crate::{migration, replication, route, tracking};
 
@@ -211,29 +213,35 @@ fn run_on_cluster(
 }
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns
-/// whether the `waiter` now waits for their acknowledgements. A transaction has none, because it cannot wait.
+/// whether the `waiter` now waits for them, or for the AOF. A transaction has none, because it cannot wait.
 pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<SessionId>) -> Result<bool, Error> {
     let is_streamed = core.replication.streams_set_slot();
     let is_unconnected = core.cluster.has_replicas() && core.replication.replicas().len() == 0;
-    if core.cluster.myself().is_replica() || !is_streamed && !is_unconnected {
+    if core.cluster.myself().is_replica() || core.data.is_replaying() {
         return Ok(false);
     }
     let refused = |e: cluster::CommandError| Error::text(e.to_string());
     let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
     let keys = core.data.keys().total_in_slot(slot) as u64;
     core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
+    let unsynced = unsynced_before(core, slot, action);
     core.replication.stream_set_slot(slot, action);
     let replicas = core.replication.replicas().applying_set_slot();
     let is_party = core.cluster.serves(slot)
         || core.cluster.importing_from(slot).is_some()
         || matches!(action, SetSlot::Importing(_));
+    // Replicas of Redis get no SETSLOT, but need the writes that have emptied the slot.
+    let is_party = is_party && (is_streamed || is_unconnected) || unsynced.is_some();
     let is_online = !is_party || core.replication.electable_replicas_have(&core.cluster, 0);
-    let Some(session) = waiter.filter(|_| replicas > 0 || !is_online) else { return Ok(false) };
+    let Some(session) = waiter.filter(|_| replicas > 0 || !is_online || unsynced.is_some()) else {
+        return Ok(false);
+    };
+    let position = unsynced.unwrap_or(0);
     // A replica that must synchronize first needs longer.
-    let usual_ms = if is_online {
-        SET_SLOT_TIMEOUT_MS
-    } else {
-        u64::from(core.env.config().replication.repl_timeout) * 1000
+    let usual_ms = match () {
+        () if !is_online => u64::from(core.env.config().replication.repl_timeout) * 1000,
+        () if core.aof.is_syncing_up_to(position) => SYNC_PATIENCE.as_millis() as u64,
+        () => SET_SLOT_TIMEOUT_MS,
     };
     let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
     let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
@@ -244,7 +252,11 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
         process_offset: None,
         replicas,
         deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
-        kind: WaitKind::SetSlot { words: words.iter().map(|word| (*word).to_owned()).collect(), is_party },
+        kind: WaitKind::SetSlot {
+            words: words.iter().map(|word| (*word).to_owned()).collect(),
+            is_party,
+            position,
+        },
     };
     core.replication.begin_wait(wait);
     Ok(true)
@@ -275,6 +287,7 @@ pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) ->
     if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
         core.migration.check_not_migrating(slot)?;
     }
+    core.close_gate();
     let client = cluster::Client { description: "", is_master: false };
     let answer = run_on_cluster(core, &words, client);
     core.cluster_changed();
@@ -346,8 +359,11 @@ fn visible_keys(keys: &Databases, call: &Call<'_>, slot: Slot) -> usize {
 }
 
 /// CLUSTER COUNTKEYSINSLOT slot
-pub fn countkeysinslot(core: &Core, call: &mut Call<'_>) -> CommandResult {
+pub fn countkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let slot = slot_argument(call, 2).map_err(|_| Error::new("ERR Invalid slot"))?;
+    if await_emptied(core, call, slot, b":0\r\n") {
+        return Ok(());
+    }
     let count = visible_keys(core.data.keys(), call, slot);
     call.client.reply_mut().integer(count as i64);
     Ok(())
@@ -358,6 +374,9 @@ pub fn getkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
+    if await_emptied(core, call, slot, b"*0\r\n") {
+        return Ok(());
+    }
     let listed = count.min(visible_keys(core.data.keys(), call, slot));
     call.client.reply_mut().array(listed);
     let reply = call.client.reply_mut();

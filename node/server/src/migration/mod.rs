@@ -41,8 +41,8 @@ pub use self::handover::{
     Handover, collect_moving_slots, hand_over, handover_taken, take_arrived_slots, take_handover,
 };
 pub use self::migrate::{
-    MigrateArgs, Transit, await_other_holder, claim_if_emptied, close_replaced_senders, note_listed_keys,
-    report_keys,
+    MigrateArgs, Transit, await_emptied, await_other_holder, claim_if_emptied, close_replaced_senders,
+    note_listed_keys, report_keys, unsynced_before,
 };
 use crate::client::pause::MAY_WRITE;
 use crate::migration::atomic::{Exports, Imports};

@@ -65,7 +65,9 @@ pub use synchronous::{
     Joining, await_end_of_lease, confirm_writes, give_up_lease, report_pause, stop_confirming,
 };
 pub use upstream::{Link, MasterReport};
-pub use waits::{Wait, WaitKind, answer_wait, answer_waits, can_wait_alone, refuse_wait};
+pub use waits::{
+    NOT_SYNCED, SYNC_PATIENCE, Wait, WaitKind, answer_wait, answer_waits, can_wait_alone, refuse_wait,
+};
 
 use crate::process::env::Env;
 use crate::process::random_u64;

@@ -1,6 +1,7 @@
-//! Clients that wait for replicas: by WAIT, WAITAOF, or a SETSLOT that replicas must apply first.
+//! Clients that wait for replicas: by WAIT, WAITAOF, or a step of a slot move.
 
 use std::iter;
+use std::time::Duration;
 
 use base::probe::{self, Mark};
 use cluster::Cluster;
@@ -25,6 +26,10 @@ use crate::storage::Aof;
 pub const WAITAOF_WITHOUT_LOG: Error =
     Error::new("ERR WAITAOF cannot be used when numlocal is set but appendonly is disabled.");
 
+/// How long a step of a slot move waits for the AOF at least, and its reply after that.
+pub const SYNC_PATIENCE: Duration = Duration::from_secs(10);
+pub const NOT_SYNCED: Error = Error::new("IOERR error or timeout syncing the append only file");
+
 /// What happens when a wait ends.
 pub enum WaitKind {
     /// WAIT: the reply is the number of replicas that applied the write.
@@ -39,7 +44,11 @@ pub enum WaitKind {
         words: Vec<String>,
         /// Whether this node is the source or the target of the slot.
         is_party: bool,
+        /// How far the append-only file must be synced.
+        position: u64,
     },
+    /// A question about a slot without keys, which gets its `reply` when neither a failover nor a power failure brings any back.
+    EmptySlot { position: u64, reply: &'static [u8] },
     /// CLUSTER SYNCSLOTS REPLICATED: the reply is OK if the replicas and the append-only file have the keys that MIGRATE has brought.
     MovedKeys,
 }
@@ -64,6 +73,15 @@ pub struct Wait {
 }
 
 impl Wait {
+    fn awaits_fsync(&self, aof: &Aof) -> bool {
+        match self.kind {
+            WaitKind::SetSlot { position, .. } | WaitKind::EmptySlot { position, .. } => {
+                aof.is_syncing_up_to(position)
+            }
+            _ => false,
+        }
+    }
+
     /// Whether it waits for an append-only file that has been turned off.
     fn is_hopeless(&self, env: &Env) -> bool {
         matches!(self.kind, WaitKind::Synced { local: true }) && !env.config().persistence.appendonly
@@ -127,9 +145,11 @@ impl Waits {
         self.iter().any(|wait| wait.session == session)
     }
 
-    /// Whether `session` waits for replicas to apply a SETSLOT.
+    /// Whether `session` waits in a SETSLOT, or in the question before it.
     pub fn sets_slot(&self, session: SessionId) -> bool {
-        self.iter().any(|wait| wait.session == session && matches!(wait.kind, WaitKind::SetSlot { .. }))
+        let is_step =
+            |wait: &Wait| matches!(wait.kind, WaitKind::SetSlot { .. } | WaitKind::EmptySlot { .. });
+        self.iter().any(|wait| wait.session == session && is_step(wait))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Wait> {
@@ -164,9 +184,9 @@ impl Replication {
         }
     }
 
-    /// How many nodes have the write that `wait` is about. `synced` is the offset up to which this node's append-only
-    /// file is fsynced.
-    pub(super) fn progress(&self, cluster: &Cluster, wait: &Wait, synced: Option<u64>) -> WaitProgress {
+    /// How many nodes have the write that `wait` is about.
+    pub(super) fn progress(&self, cluster: &Cluster, wait: &Wait, aof: &Aof) -> WaitProgress {
+        let synced = aof.synced_offset(self.offset());
         let needs_fsync = matches!(wait.kind, WaitKind::Synced { .. });
         let count = |replicas: &Replicas, offset| {
             if needs_fsync { replicas.count_synced(offset) } else { replicas.acked(offset) }
@@ -188,7 +208,8 @@ impl Replication {
             local: needs_fsync && synced.is_some_and(|offset| offset >= wait.offset),
             replicas: count(self.replicas(), wait.offset) + of_process + gone,
             is_unsafe: match wait.kind {
-                WaitKind::SetSlot { is_party, .. } => is_party && !is_replicated(),
+                WaitKind::SetSlot { is_party, .. } => is_party && !is_replicated() || wait.awaits_fsync(aof),
+                WaitKind::EmptySlot { .. } => !is_replicated() || wait.awaits_fsync(aof),
                 // After a power cut, a master resumes with its file even if its replicas have more.
                 WaitKind::MovedKeys => !is_replicated() || synced.is_some_and(|offset| offset < wait.offset),
                 WaitKind::Acked | WaitKind::Synced { .. } => false,
@@ -198,22 +219,17 @@ impl Replication {
 
     /// Whether `wait` is satisfied already. Once it has begun, it is looked at only after some progress, or by the cron.
     pub fn has_reached(&self, cluster: &Cluster, aof: &Aof, wait: &Wait) -> bool {
-        self.progress(cluster, wait, self.synced_offset(aof)).satisfies(wait)
+        self.progress(cluster, wait, aof).satisfies(wait)
     }
 
     /// The sessions whose waits are satisfied, timed out or hopeless, oldest first.
-    fn finished_waits(&self, env: &Env, cluster: &Cluster, synced: Option<u64>) -> Vec<SessionId> {
+    fn finished_waits(&self, env: &Env, cluster: &Cluster, aof: &Aof) -> Vec<SessionId> {
         let is_over = |wait: &&Wait| {
-            self.progress(cluster, wait, synced).satisfies(wait)
+            self.has_reached(cluster, aof, wait)
                 || wait.deadline_ms.is_some_and(|at| at <= env.now_ms())
                 || wait.is_hopeless(env)
         };
         self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
-    }
-
-    /// The offset up to which this node's append-only file is fsynced; `None` without one.
-    fn synced_offset(&self, aof: &Aof) -> Option<u64> {
-        aof.synced_offset(self.offset())
     }
 }
 
@@ -253,7 +269,7 @@ pub(super) fn wait_for_replicas(
     let deadline_ms = (timeout_ms > 0).then(|| core.env.now_ms().saturating_add(timeout_ms));
     let process_offset = Some(core.replication.process.end_of_writes());
     let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
-    let progress = core.replication.progress(&core.cluster, &wait, core.replication.synced_offset(&core.aof));
+    let progress = core.replication.progress(&core.cluster, &wait, &core.aof);
     if progress.satisfies(&wait) || !may_block {
         return progress.write(&wait.kind, call.client.reply_mut());
     }
@@ -268,9 +284,7 @@ pub fn answer_waits(core: &mut Core) {
     if core.replication.waits.is_empty() {
         return;
     }
-    for session in
-        core.replication.finished_waits(&core.env, &core.cluster, core.replication.synced_offset(&core.aof))
-    {
+    for session in core.replication.finished_waits(&core.env, &core.cluster, &core.aof) {
         // A script or a transaction that has begun would be refused halfway.
         if !is_in_request(core) || !core.replication.waits.sets_slot(session) {
             answer_wait(core, session);
@@ -289,12 +303,14 @@ pub(super) fn answer_all_waits(core: &mut Core) {
 /// Ends the wait of `session` with its present result. Returns whether there was one.
 pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
     let Some(wait) = core.replication.waits.remove(session) else { return false };
-    let progress = core.replication.progress(&core.cluster, &wait, core.replication.synced_offset(&core.aof));
+    let progress = core.replication.progress(&core.cluster, &wait, &core.aof);
     let answer = match &wait.kind {
         _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
-        WaitKind::SetSlot { .. } | WaitKind::MovedKeys if !progress.satisfies(&wait) => Err(NO_REPLICAS),
+        WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
+        _ if wait.awaits_fsync(&core.aof) => Err(NOT_SYNCED),
+        _ if !progress.satisfies(&wait) => Err(NO_REPLICAS),
         WaitKind::SetSlot { words, .. } => finish_set_slot(core, words, session),
-        WaitKind::Acked | WaitKind::Synced { .. } | WaitKind::MovedKeys => Ok(()),
+        WaitKind::EmptySlot { .. } | WaitKind::MovedKeys => Ok(()),
     };
     end_wait(core, &wait, answer.map(|()| progress));
     true
@@ -311,6 +327,7 @@ fn end_wait(core: &mut Core, wait: &Wait, answer: Result<WaitProgress, Error>) {
     match (answer, &wait.kind) {
         (Err(error), _) => core.telemetry.reply_error(&mut reply, &error),
         (Ok(_), WaitKind::SetSlot { .. } | WaitKind::MovedKeys) => reply.ok(),
+        (Ok(_), WaitKind::EmptySlot { reply: bytes, .. }) => reply.raw(bytes),
         (Ok(progress), kind) => progress.write(kind, &mut reply),
     }
     match wait.reply_seq {

@@ -14,10 +14,11 @@
 //!
 //! `args` parses the arguments, and `reshard_tools` speeds up tools that move a slot with many small MIGRATEs.
 //! `senders` is the part of the target, and `cancel` that of a SETSLOT that ends a move too early. `transit` tells which keys
-//! stay in the process.
+//! stay in the process, and `emptied` when a slot without keys may leave.
 
 mod args;
 mod cancel;
+mod emptied;
 mod idle_connections;
 mod migrating_keys;
 mod reshard_tools;
@@ -37,11 +38,13 @@ use resp::{Proto, Reply};
 
 pub use self::args::MigrateArgs;
 pub use self::cancel::{await_other_holder, claim_if_emptied, report_keys};
+pub use self::emptied::{await_emptied, unsynced_before};
 pub use self::reshard_tools::{extra_keys, note_listed_keys};
 pub use self::senders::close_replaced_senders;
 pub use self::transit::Transit;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
+use crate::migration::migrate::emptied::{Emptied, note_if_emptied};
 use crate::migration::migrate::idle_connections::IdleConnections;
 use crate::migration::migrate::migrating_keys::MigratingKeys;
 use crate::migration::migrate::reshard_tools::ListedKeys;
@@ -61,6 +64,8 @@ pub struct Migrate {
     pub(super) calls: u64,
     /// The MIGRATE that a resharding tool is expected to send next.
     expected_migrate: Option<ListedKeys>,
+    /// The last migrating slot that was found empty.
+    emptied: Option<Emptied>,
     pub(super) idle_connections: IdleConnections,
     /// The nodes that are sending keys to this one.
     pub(super) senders: Senders,
@@ -139,6 +144,9 @@ fn moves_to(cluster: &Cluster, args: &MigrateArgs, matches: impl Fn(&Node) -> bo
 /// back would be served, and the next MIGRATE would overwrite the newer one with it.
 async fn await_deletion(core: &RefCell<Core>, job: &Job, is_in_cluster: bool) -> Result<(), Error> {
     core.borrow_mut().migration.migrate.migrating_keys.add(job.args.slot, &job.args.keys);
+    if job.is_source {
+        note_if_emptied(&mut core.borrow_mut(), job.args.slot);
+    }
     let synced = if is_in_cluster { sync_aof(core, job).await } else { Ok(()) };
     await_replicas(core, job).await;
     core.borrow_mut().migration.migrate.migrating_keys.remove(job.args.slot, &job.args.keys);

@@ -21,14 +21,13 @@ use crate::migration::migrate::idle_connections::Connection;
 use crate::migration::migrate::{Job, await_replicas};
 use crate::migration::wire::{Dumped, ReplyReader, SEND, command_buffers, dump_slice, write};
 use crate::process::settings;
-use crate::replication::NO_REPLICAS;
+use crate::replication::{NO_REPLICAS, NOT_SYNCED, SYNC_PATIENCE};
 
 /// How Redis and Valkey refuse a hash in the format of the other.
 const WRONG_VERSION: &str = "ERR DUMP payload version or checksum are wrong";
 
-/// How often to look whether the AOF is synced, and for how long at least: the timeout of MIGRATE is meant for the network.
+/// How often to look whether the AOF is synced.
 const SYNC_POLL: Duration = Duration::from_micros(200);
-const SYNC_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The result of a MIGRATE.
 pub struct Outcome {
@@ -108,9 +107,7 @@ pub(super) async fn sync_aof(core: &RefCell<Core>, job: &Job) -> Result<(), Erro
             executor::sleep(SYNC_POLL).await;
         }
     };
-    executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced)
-        .await
-        .ok_or_else(|| io_error("syncing the append only file"))
+    executor::with_timeout(job.args.timeout.max(SYNC_PATIENCE), synced).await.ok_or(NOT_SYNCED)
 }
 
 /// An idle connection to the target, or a new one.
