@@ -68,6 +68,20 @@ impl Core {
             && !self.shared.shutdown.is_requested()
     }
 
+    /// Wakes this task if the messages of siblings have given it work. A request that blocks does not count as a command yet.
+    #[inline]
+    pub(super) fn review_idle_sleep(&mut self) {
+        if self.scheduler.idle_sleep().is_asleep() {
+            let left = if self.is_quiet() {
+                self.blocked.time_to_timeout(self.env.now_ms())
+            } else {
+                Duration::ZERO
+            };
+            let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+            self.scheduler.wake_cron_before(self.env.bus_now().saturating_add(left_ms));
+        }
+    }
+
     /// Time until the next deadline of the cluster state machine.
     fn time_to_cluster_tick(&self) -> Duration {
         Duration::from_millis(self.cluster.next_deadline().saturating_sub(self.env.bus_now()))

@@ -162,6 +162,8 @@ impl EventLoop {
         let commands = core.telemetry.commands_processed().saturating_sub(commands);
         if has_events || commands > 0 {
             core.scheduler.wake_cron();
+        } else if has_messages {
+            core.review_idle_sleep();
         }
         if has_events || has_messages || commands > 0 {
             core.telemetry.count_iteration(start.elapsed_ns(), commands);

@@ -30,6 +30,12 @@ impl IdleSleep {
         Poll::Pending
     }
 
+    /// Whether the task sleeps.
+    #[inline]
+    pub fn is_asleep(&self) -> bool {
+        self.sleeper.is_some()
+    }
+
     /// Notes that the task is awake.
     pub fn finish(&mut self) {
         self.sleeper = None;

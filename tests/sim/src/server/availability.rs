@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kernel::Signal;
 
-use super::checks::{self, ONLY_SLOW, SURVIVES};
+use super::checks::{self, ON_TIME, ONLY_SLOW, SURVIVES};
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
 use super::faults;
@@ -50,6 +50,19 @@ pub async fn hang(world: &'static World, step: Step, dice: &mut Dice) -> Option<
         checks::require(ONLY_SLOW, !is_down, || format!("{node} answers with {reply}"));
     }
     health_check.await
+}
+
+/// Blocks a client of an idle process, whose cores have begun their long sleep.
+pub async fn time_out(world: &'static World, machine: usize, dice: &mut Dice) -> Option<()> {
+    let mut worker = Connection::open(world, Node::ingress(machine), 0).await?;
+    kernel::sleep(dice.micros(200_000, 400_000)).await;
+    let began = kernel::now();
+    worker.call(format!("BLPOP none:{} 0.01", dice.below(1000))).await?;
+    let time = kernel::now() - began;
+    checks::require(ON_TIME, time < Duration::from_millis(200), || {
+        format!("a timeout of 10 ms takes {time:?}")
+    });
+    Some(())
 }
 
 /// The manual promises a failover within the node timeout and a second. Slow links and the in-sync sets add to that.

@@ -31,6 +31,7 @@ pub const SERIAL: &str = "transactions have the same order in all their keys";
 pub const STRICT: &str = "the history of a group is strictly serializable";
 pub const ONE_CHANNEL: &str = "the subscribers of an ingress get all messages in one order";
 pub const ENDS: &str = "every request ends";
+pub const ON_TIME: &str = "a blocking command times out on time";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";
 pub const INDEX_IS_TRUE: &str = "a search finds what a scan finds";
 pub const ONE_OWNER: &str = "each slot has one owner";

@@ -117,6 +117,9 @@ pub async fn check(world: &'static World) {
     let machine = dice.below(world.setup.machines);
     compare_files(world, machine).await;
     flush_and_measure(world, machine).await;
+    if world.setup.machines == 1 {
+        availability::time_out(world, machine, dice).await;
+    }
     if world.setup.has_replicas() && world.setup.ends_with_failover {
         availability::survive(world, machine, usize::MAX, dice).await;
     }
