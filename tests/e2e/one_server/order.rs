@@ -60,3 +60,15 @@ fn a_pipeline_does_not_take_the_element_that_a_move_between_cores_waits_for() {
         assert_eq!(next(&mut worker), "y");
     }
 }
+
+#[test]
+fn a_message_counts_as_one_request() {
+    let server = Server::start(4, &[]);
+    let mut client = server.client_on(0);
+    for (count, line) in (1..).zip(["PUBLISH a x", "SPUBLISH a x", "SPUBLISH b x"]) {
+        expect(&mut client, line, ":0");
+        let ways = ["local", "forwarded", "queued", "held", "locked"];
+        let counts = ways.map(|way| client.info_number::<u32>(&format!("ringmaster_ingress_requests_{way}")));
+        assert_eq!(counts.iter().sum::<u32>(), count, "{line}: {counts:?}");
+    }
+}

@@ -178,6 +178,8 @@ impl Core {
             Err(obstacle) => return self.turn_away(client, command, obstacle),
         }
         let owner = match place {
+            // It is counted when its way to the subscribers is known.
+            Place::Here(_) if matches!(command.run, Run::Server(ServerCommand::Spublish)) => None,
             Place::Here(Some(_)) if client.is_ingress() => Some(self.env.index()),
             Place::Sibling { core, .. } => Some(core),
             _ => None,
