@@ -180,3 +180,21 @@ fn an_end_that_cannot_save_does_not_come() {
     client.send(b"SHUTDOWN FORCE\r\n");
     wait_until("it has ended", || !answers(server.port));
 }
+
+#[test]
+fn each_element_counts_toward_the_save_points() {
+    let (ours, theirs) = (server(&["--save", ""]), standalone_peer("VALKEY_SERVER", &["--save", ""]));
+    let mut clients = [ours.connect_when_ok(), Client::connect(theirs.port)];
+    let lines = "RPUSH l 1 2 3 4 5 6 7 8 9 9;LPUSHX l 0 0;SORT l STORE {l}s;LPOP l 2;LMPOP 1 l LEFT COUNT 2;LREM l 0 9;LTRIM l 0 1;\
+        SADD s a b c d e f g a;SREM s a b z;SPOP s 2;SPOP s 9;PFADD p a b c;PFADD p a d e;BITFIELD b SET u8 0 1 SET u8 8 1;\
+        ZADD z 1 a 2 b 3 c 4 d 5 e 6 f;ZADD z 1 a 7 b 8 g;ZREM z a b;ZPOPMIN z 2;ZREMRANGEBYRANK z 0 1;GEOADD g 1 1 a 2 2 b;\
+        HSET h a 1 b 2 c 3 d 4;HEXPIRE h 900 FIELDS 2 a b;HPERSIST h FIELDS 3 a b c;HDEL h a b z;HSETEX h EX 900 FIELDS 2 e 1 f 1;\
+        HGETDEL h FIELDS 2 c d;XADD x 1 f v;XADD x 2 f v;XADD x 3 f v;XADD x 4 f v;XDEL x 1 2;XTRIM x MAXLEN 0";
+    for line in lines.split(';') {
+        let [ours, theirs] = clients.each_mut().map(|client| {
+            assert!(!client.line(line).to_string().starts_with('-'), "{line}");
+            client.info("rdb_changes_since_last_save")
+        });
+        assert_eq!(ours, theirs, "{line}");
+    }
+}

@@ -173,6 +173,13 @@ impl<'a> Ctx<'a> {
         self.db.effects.wrote(key, class, event);
     }
 
+    /// The same for a change of `count` elements. As in Redis, each counts toward the save points.
+    #[inline]
+    pub fn wrote_elements(&mut self, key: &[u8], class: Class, event: &'static str, count: usize) {
+        self.wrote(key, class, event);
+        self.db.effects.dirty += count.saturating_sub(1) as u64;
+    }
+
     /// Sends a notification about `key` that reports no change of its value; see [`crate::Effects::notify`].
     pub fn notify(&mut self, key: &[u8], class: Class, event: &'static str) {
         self.db.effects.notify(key, class, event);

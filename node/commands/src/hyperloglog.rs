@@ -49,41 +49,40 @@ pub(crate) fn pfadd(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         Some(entry) => hll::encoding(&entry.string().ok_or(WRONG_TYPE)?.to_cow())? == Encoding::Dense,
         None => false,
     };
-    let is_changed =
-        if is_dense { add_in_place(ctx, key, elements)? } else { add_to_copy(ctx, key, elements)? };
-    if is_changed {
-        ctx.wrote(key, Class::String, "pfadd");
+    let changes = if is_dense { add_in_place(ctx, key, elements)? } else { add_to_copy(ctx, key, elements)? };
+    if changes > 0 {
+        ctx.wrote_elements(key, Class::String, "pfadd", changes);
     }
-    ctx.reply.integer(i64::from(is_changed));
+    ctx.reply.integer(i64::from(changes > 0));
     Ok(())
 }
 
-/// Adds elements to a dense HyperLogLog. Returns whether it changed.
-fn add_in_place(ctx: &mut Ctx<'_>, key: &[u8], elements: &[&[u8]]) -> Result<bool, Error> {
+/// Adds elements to a dense HyperLogLog. Returns the number of changes.
+fn add_in_place(ctx: &mut Ctx<'_>, key: &[u8], elements: &[&[u8]]) -> Result<usize, Error> {
     let add_all = |value: &mut [u8]| {
-        let mut is_changed = false;
+        let mut changes = 0;
         for element in elements {
-            is_changed |= hll::add_in_place(value, element)?.unwrap_or_default();
+            changes += usize::from(hll::add_in_place(value, element)?.unwrap_or_default());
         }
-        Ok(is_changed)
+        Ok(changes)
     };
-    ctx.db.edit_string(key, hll::DENSE_LEN, Some(0..hll::DENSE_LEN), add_all).unwrap_or(Ok(false))
+    ctx.db.edit_string(key, hll::DENSE_LEN, Some(0..hll::DENSE_LEN), add_all).unwrap_or(Ok(0))
 }
 
-/// Adds elements to a sparse or new HyperLogLog. Returns whether it changed.
-fn add_to_copy(ctx: &mut Ctx<'_>, key: &[u8], elements: &[&[u8]]) -> Result<bool, Error> {
+/// Adds elements to a sparse or new HyperLogLog. Returns the number of changes.
+fn add_to_copy(ctx: &mut Ctx<'_>, key: &[u8], elements: &[&[u8]]) -> Result<usize, Error> {
     let sparse_max_bytes = ctx.settings.limits.hll_sparse_max_bytes;
     let found = copy_of(ctx, key)?;
-    let mut is_changed = found.is_none();
+    let mut changes = usize::from(found.is_none());
     let mut value = found.unwrap_or_else(hll::new);
     for element in elements {
-        is_changed |= hll::add(&mut value, element, sparse_max_bytes)?;
+        changes += usize::from(hll::add(&mut value, element, sparse_max_bytes)?);
     }
-    if is_changed {
+    if changes > 0 {
         hll::mark_stale(&mut value);
         put(ctx, key, &value);
     }
-    Ok(is_changed)
+    Ok(changes)
 }
 
 /// PFCOUNT key [key ...]

@@ -229,7 +229,7 @@ fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) -> bool {
             list.push(Side::Back, value.as_deref().unwrap_or_default(), &ctx.settings.limits);
         }
         ctx.db.set(key, Value::List(list), Expire::Clear);
-        ctx.wrote(key, Class::List, "sortstore");
+        ctx.wrote_elements(key, Class::List, "sortstore", values.len());
     }
     true
 }

@@ -137,7 +137,7 @@ fn write(ctx: &mut Ctx<'_>, key: &[u8], operations: &Operations) -> CommandResul
     let replies = write_bits(ctx, key, written_bits(operations), |bytes| {
         let replies: Vec<(Option<i64>, bool)> =
             operations.iter().map(|(field, action)| run(*field, *action, bytes)).collect();
-        let changed = replies.iter().any(|(_, changed)| *changed);
+        let changed = replies.iter().filter(|(_, changed)| *changed).count();
         (replies, changed)
     })?;
     ctx.reply.array(replies.len());

@@ -45,7 +45,7 @@ pub(crate) fn setbit(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         let (byte, mask) = (&mut bytes[offset / 8], 0x80 >> (offset % 8));
         let old = *byte & mask != 0;
         *byte = if on { *byte | mask } else { *byte & !mask };
-        (old, old != on)
+        (old, usize::from(old != on))
     })?;
     ctx.reply.integer(i64::from(old));
     Ok(())
@@ -64,19 +64,19 @@ fn bit_offset(text: &[u8], width: Option<u32>, string_max: usize) -> Result<usiz
 }
 
 /// Changes these `bits` of the string at `key`, which is created if absent and extended first. `change` also returns
-/// whether it changed anything; extending the string counts as a change too.
+/// how many fields it changed; extending the string counts as a change too.
 fn write_bits<R>(
     ctx: &mut Ctx<'_>,
     key: &[u8],
     bits: impl Iterator<Item = Range<usize>> + Clone,
-    change: impl FnOnce(&mut [u8]) -> (R, bool),
+    change: impl FnOnce(&mut [u8]) -> (R, usize),
 ) -> Result<R, Error> {
     let old_len = string_len(ctx, key)?;
     let bytes = bits.map(|bits| bits.start / 8..bits.end.div_ceil(8));
     let len = bytes.clone().fold(old_len.unwrap_or(0), |len, bytes| len.max(bytes.end));
     let (result, changed) = edit(ctx, key, old_len, len, bytes, change);
-    if changed || old_len != Some(len) {
-        ctx.wrote(key, Class::String, "setbit");
+    if changed > 0 || old_len != Some(len) {
+        ctx.wrote_elements(key, Class::String, "setbit", changed);
     }
     Ok(result)
 }

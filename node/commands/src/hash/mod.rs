@@ -41,8 +41,14 @@ fn has_field_expiry(hash: &Hash) -> bool {
 
 /// Reports a change of `fields` and sends the notification `event`.
 #[inline]
-fn wrote(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, fields: impl IntoIterator<Item: AsRef<[u8]>>) {
-    ctx.wrote(key, Class::Hash, event);
+fn wrote(
+    ctx: &mut Ctx<'_>,
+    key: &[u8],
+    event: &'static str,
+    fields: impl IntoIterator<Item: AsRef<[u8]>, IntoIter: ExactSizeIterator>,
+) {
+    let fields = fields.into_iter();
+    ctx.wrote_elements(key, Class::Hash, event, fields.len());
     ctx.db.effects.name_fields(fields);
 }
 
@@ -53,7 +59,7 @@ fn notify(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, fields: impl IntoI
 }
 
 /// The fields of field-value pairs.
-fn fields_of<'a>(pairs: &[[&'a [u8]; 2]]) -> impl Iterator<Item = &'a [u8]> {
+fn fields_of<'a>(pairs: &[[&'a [u8]; 2]]) -> impl ExactSizeIterator<Item = &'a [u8]> {
     pairs.iter().map(|[field, _]| *field)
 }
 

@@ -8,7 +8,7 @@ use super::read::reply_value;
 use super::{fields_of, has_field_expiry, notify, plain_fields, wrote};
 use crate::args::Args;
 use crate::ctx::Ctx;
-use crate::effects::CommandResult;
+use crate::effects::{Class, CommandResult};
 use crate::error::{Error, wrong_arity};
 
 /// `HSET key field value [field value ...]`: the number of new fields.
@@ -87,7 +87,8 @@ pub(crate) fn hdel(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         if has_expired {
             propagate_delete(ctx, key, &names);
         }
-        wrote(ctx, key, "hdel", names);
+        ctx.wrote_elements(key, Class::Hash, "hdel", deleted as usize);
+        ctx.db.effects.name_fields(names);
         ctx.db.remove_if_empty::<Hash>(key);
     }
     ctx.reply.integer(deleted);

@@ -88,7 +88,7 @@ impl Route<'_> {
         // Two keys change, but Redis counts a move as one change.
         let dirty = ctx.db.effects.dirty;
         ctx.wrote(self.destination, Class::List, push_event(self.to));
-        report_pop(ctx, self.source, self.from, emptied);
+        report_pop(ctx, self.source, self.from, 1, emptied);
         ctx.db.effects.dirty = dirty + 1;
         Ok(true)
     }

@@ -60,7 +60,7 @@ fn push(ctx: &mut Ctx<'_>, args: &Args<'_>, side: Side) -> CommandResult {
     let list = ctx.db.write_or_create::<List>(args[1])?;
     list.extend(side, args[2..].iter().copied(), &ctx.settings.limits);
     ctx.reply.integer(list.len() as i64);
-    ctx.wrote(args[1], Class::List, push_event(side));
+    ctx.wrote_elements(args[1], Class::List, push_event(side), args.len() - 2);
     Ok(())
 }
 
@@ -111,7 +111,7 @@ fn pop_one(
         reply_item(ctx.reply, item);
     });
     let emptied = list.is_empty();
-    report_pop(ctx, key, side, emptied);
+    report_pop(ctx, key, side, 1, emptied);
     Ok(true)
 }
 
@@ -131,13 +131,13 @@ fn pop_many(
     list.for_each(side, 0, count, |item| reply_item(ctx.reply, item));
     let range = if side == Side::Front { 0..count } else { len - count..len };
     list.remove_range(range, &ctx.settings.limits);
-    report_pop(ctx, key, side, count == len);
+    report_pop(ctx, key, side, count, count == len);
     Ok(count)
 }
 
 /// Reports a pop, and deletes the key if the list is now empty.
-fn report_pop(ctx: &mut Ctx<'_>, key: &[u8], side: Side, emptied: bool) {
-    ctx.wrote(key, Class::List, if side == Side::Front { "lpop" } else { "rpop" });
+fn report_pop(ctx: &mut Ctx<'_>, key: &[u8], side: Side, count: usize, emptied: bool) {
+    ctx.wrote_elements(key, Class::List, if side == Side::Front { "lpop" } else { "rpop" }, count);
     if emptied {
         ctx.db.remove_if_empty::<List>(key);
     }

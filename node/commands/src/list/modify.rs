@@ -54,7 +54,7 @@ pub(crate) fn lrem(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let emptied = list.is_empty();
     ctx.reply.integer(removed as i64);
     if removed > 0 {
-        shortened(ctx, args[1], "lrem", emptied);
+        shortened(ctx, args[1], "lrem", removed, emptied);
     }
     Ok(())
 }
@@ -71,13 +71,13 @@ pub(crate) fn ltrim(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     if keep.len() == len {
         ctx.notify(args[1], Class::List, "ltrim");
     } else {
-        shortened(ctx, args[1], "ltrim", keep.is_empty());
+        shortened(ctx, args[1], "ltrim", len - keep.len(), keep.is_empty());
     }
     Ok(())
 }
 
-fn shortened(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, emptied: bool) {
-    ctx.wrote(key, Class::List, event);
+fn shortened(ctx: &mut Ctx<'_>, key: &[u8], event: &'static str, count: usize, emptied: bool) {
+    ctx.wrote_elements(key, Class::List, event, count);
     if emptied {
         ctx.db.remove_if_empty::<List>(key);
     }

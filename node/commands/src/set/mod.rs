@@ -24,7 +24,7 @@ pub(crate) fn sadd(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let (key, members) = (args[1], &args[2..]);
     let added = add(ctx, key, members)?;
     if added > 0 {
-        ctx.wrote(key, Class::Set, "sadd");
+        ctx.wrote_elements(key, Class::Set, "sadd", added);
     }
     ctx.reply.integer(added as i64);
     Ok(())
@@ -51,7 +51,7 @@ pub(crate) fn srem(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
         None => 0,
     };
     if removed > 0 {
-        ctx.wrote(key, Class::Set, "srem");
+        ctx.wrote_elements(key, Class::Set, "srem", removed);
         ctx.db.remove_if_empty::<Set>(key);
     }
     ctx.reply.integer(removed as i64);

@@ -46,7 +46,7 @@ fn pop_many(ctx: &mut Ctx<'_>, key: &[u8], count: usize) -> CommandResult {
         if let Some(set) = ctx.db.write::<Set>(key)? {
             set.iter().for_each(|member| reply_item(ctx.reply, member));
         }
-        ctx.wrote(key, Class::Set, "spop");
+        ctx.wrote_elements(key, Class::Set, "spop", len);
         ctx.db.remove(key);
         ctx.propagate_as_deletion(key);
         ctx.notify(key, Class::Generic, "del");
@@ -67,7 +67,7 @@ fn pop_many(ctx: &mut Ctx<'_>, key: &[u8], count: usize) -> CommandResult {
             [&b"SREM"[..], key].into_iter().chain(members.iter().map(Vec::as_slice)).collect();
         ctx.propagate_as(&words);
     }
-    ctx.wrote(key, Class::Set, "spop");
+    ctx.wrote_elements(key, Class::Set, "spop", count);
     Ok(())
 }
 

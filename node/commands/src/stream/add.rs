@@ -302,8 +302,8 @@ pub(crate) fn xadd(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 pub(crate) fn xtrim(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let (key, options) = (args[1], Options::parse(args, ctx.settings, false)?);
     let trimmed = ctx.db.write::<Stream>(key)?.and_then(|stream| options.trim(stream));
-    if let Some((_, exact)) = trimmed {
-        ctx.wrote(key, Class::Stream, "xtrim");
+    if let Some((count, exact)) = trimmed {
+        ctx.wrote_elements(key, Class::Stream, "xtrim", count as usize);
         let words = [b"XTRIM".into(), key.into()].into_iter().chain(options.trim_words(exact));
         replace(ctx, &words.collect::<Vec<_>>());
     }
@@ -320,7 +320,7 @@ pub(crate) fn xdel(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     };
     let deleted = stream.log.delete(&parse_ids(args, 2)?);
     if deleted > 0 {
-        ctx.wrote(key, Class::Stream, "xdel");
+        ctx.wrote_elements(key, Class::Stream, "xdel", deleted as usize);
     }
     ctx.reply.integer(deleted as i64);
     Ok(())

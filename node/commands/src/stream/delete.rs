@@ -119,7 +119,7 @@ fn delete(ctx: &mut Ctx<'_>, args: &Args<'_>, group: Option<&[u8]>) -> CommandRe
         propagate(ctx, &[b"XACK", key, name], ids);
     }
     if !deleted.is_empty() {
-        ctx.wrote(key, Class::Stream, "xdel");
+        ctx.wrote_elements(key, Class::Stream, "xdel", deleted.len());
         propagate(ctx, &[b"XDEL", key], &deleted);
     }
     Ok(())

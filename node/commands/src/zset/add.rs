@@ -32,7 +32,7 @@ pub(crate) fn zrem(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     let emptied = zset.is_empty();
     ctx.reply.integer(removed as i64);
     if removed > 0 {
-        ctx.wrote(args[1], Class::Zset, "zrem");
+        ctx.wrote_elements(args[1], Class::Zset, "zrem", removed);
     }
     if emptied {
         ctx.db.remove_if_empty::<Zset>(args[1]);
@@ -141,7 +141,7 @@ fn add(ctx: &mut Ctx<'_>, args: &Args<'_>, mut options: Options) -> CommandResul
         changed += usize::from(matches!(last, Decision::Change(_)));
     }
     if added + changed > 0 {
-        ctx.wrote(key, Class::Zset, if options.incr { "zincr" } else { "zadd" });
+        ctx.wrote_elements(key, Class::Zset, if options.incr { "zincr" } else { "zadd" }, added + changed);
     }
     reply(ctx, options, (added, changed), last)
 }

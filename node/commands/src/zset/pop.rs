@@ -162,7 +162,7 @@ fn take(
         End::Max => zset.range(ranks.clone()).rev().for_each(&mut reply),
     }
     zset.remove_range(ranks);
-    ctx.wrote(key, Class::Zset, if end == End::Min { "zpopmin" } else { "zpopmax" });
+    ctx.wrote_elements(key, Class::Zset, if end == End::Min { "zpopmin" } else { "zpopmax" }, count);
     if count == len {
         ctx.db.remove_if_empty::<Zset>(key);
     }

@@ -102,7 +102,7 @@ fn remove_range(
     let emptied = zset.is_empty();
     ctx.reply.integer(removed as i64);
     if removed > 0 {
-        ctx.wrote(args[1], Class::Zset, event);
+        ctx.wrote_elements(args[1], Class::Zset, event, removed);
     }
     if emptied {
         ctx.db.remove_if_empty::<Zset>(args[1]);
