@@ -24,8 +24,8 @@ pub(crate) fn suspend_undone_imports(siblings: &mut [Cluster]) {
 }
 
 impl Cluster {
-    /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target, and when one sends
-    /// keys of an imported slot back.
+    /// Called when a MIGRATE has failed that may have left copies of keys of `slot` on its target, when one sends
+    /// keys of an imported slot back, and when the source of an import has cancelled it.
     pub fn note_interrupted_move(&mut self, slot: Slot) {
         self.slots.interrupted.insert(slot);
     }

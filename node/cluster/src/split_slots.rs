@@ -135,6 +135,11 @@ impl Cluster {
                 self.close_slot_in_shard(slot);
                 self.save_later(false);
             }
+            // The owner serves the slot again, so a client that follows an old ASK must not create a key here. That does
+            // not apply if the owner has only returned the question of this node.
+            if self.importing_from(slot) == Some(to) && !self.awaits_other_holder(slot) {
+                self.note_interrupted_move(slot);
+            }
             self.send_about(slot, to, kind::HAS_NONE);
         }
         self.finish(now);

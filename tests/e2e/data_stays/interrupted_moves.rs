@@ -172,3 +172,19 @@ fn stable_closes_only_a_slot_that_is_whole_unless_the_rest_is_given_up() {
     expect(&mut source, "GET {b}1", "100");
     expect(&mut source, &format!("CLUSTER SETSLOT 3300 NODE {own};INCR {{b}}0"), ":1");
 }
+
+#[test]
+fn an_ask_from_before_stable_creates_no_key_on_the_target() {
+    let it = Move::begin(1, 0);
+    let (mut source, mut target) = (it.source.core(0), Client::connect(it.target.port));
+    expect(&mut source, "INCR {b}new", "-ASK");
+    expect(&mut source, "CLUSTER SETSLOT 3300 STABLE", "+OK");
+    expect(&mut target, "ASKING;INCR {b}new", "-TRYAGAIN");
+    let [from, to] = it.nodes().map(|node| ask(node, "CLUSTER MYID"));
+    expect(&mut source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
+    // The source may have repeated its question.
+    wait_until("the import is resumed", || {
+        expect(&mut target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from};ASKING"), "+OK");
+        target.line("INCR {b}new") == Value::Integer(1)
+    });
+}
