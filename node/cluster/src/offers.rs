@@ -7,7 +7,8 @@
 //! - SETSLOT NODE ends a move by MIGRATE. The keys are on no other shard, so the replica takes the slot when it is
 //!   promoted.
 //! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
-//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
+//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them, or if its
+//!   former master returns with the claim.
 //!
 //! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. Offers count
 //! after a restart only if the files are certain to have the keys. So they are stored in `nodes.conf` by a promoted replica,
@@ -101,6 +102,22 @@ impl Cluster {
             let is_party = |owner| self.same_shard(owner, self.me) || self.same_shard(owner, offer.from);
             if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
                 self.take_offer(slot, now);
+            }
+        }
+    }
+
+    /// Takes those offered `slots` that the former master is about to win with a claim of this `epoch`. It would otherwise
+    /// stay a master, and serve them from files that may be older than the keys here.
+    pub(crate) fn take_claimed_offers(&mut self, slots: impl Iterator<Item = Slot>, epoch: u64, now: u64) {
+        for slot in slots {
+            let loses = |owner| self.nodes[owner].config_epoch < epoch;
+            if self.slots.offers.get(&slot).is_some_and(|offer| !offer.is_stored)
+                && self.slots.owner(slot).is_some_and(loses)
+            {
+                probe::mark(Mark::SuccessorTakesOffer);
+                self.take_offer(slot, now);
+                (self.todo.update_state, self.todo.announce) = (true, true);
+                self.save_later(true);
             }
         }
     }
