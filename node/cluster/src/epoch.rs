@@ -56,16 +56,11 @@ impl Cluster {
     /// A master can take an epoch just before it fails, unheard. If it returns with that, its successor takes a greater one.
     pub(crate) fn outbid_predecessor(&mut self, sender: NodeIndex, header: &Header, now: u64) {
         let Some((_, elected)) = self.predecessor.filter(|(id, _)| *id == header.sender) else { return };
-        if header.master.is_some() || self.config.is_group || self.may_be_replaced() {
+        let is_threat = header.master.is_none() && header.config_epoch >= self.myself().config_epoch;
+        if !is_threat || self.config.is_group || self.may_be_replaced() {
             return;
         }
         self.note_absence(now);
-        if !self.was_absent && self.is_returning_rival(sender, header) {
-            self.take_claimed_offers(slots_of(header.slots), header.config_epoch, now);
-        }
-        if header.config_epoch < self.myself().config_epoch {
-            return;
-        }
         // After an absence, any other node of the shard may have served the slots.
         let is_pair = || self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 2;
         let outbids = match header.config_epoch == elected {

@@ -118,6 +118,7 @@ impl Cluster {
     /// must not go on serving them. Nor may this node defend its imports, which the successor may have given back.
     pub(crate) fn leave_granted_slots(&mut self) {
         self.slots.recent_imports.clear();
+        self.slots.replaced_at = Some(self.clock);
         self.save_later(true);
         self.todo.update_state = true;
         for slot in std::mem::take(&mut self.slots.once_granted).iter() {
@@ -183,6 +184,7 @@ impl Cluster {
 
     /// Stops claiming the slots whose target is late, and ends the grants that have lapsed.
     pub(crate) fn settle_grants(&mut self, now: u64) {
+        let mut must_outbid = false;
         for mut grant in std::mem::take(&mut self.slots.grants) {
             // A sibling that was replaced will not announce its claim, and its successor may or may not take the slots.
             if !grant.must_lapse && self.find_node(grant.to).is_some_and(|to| to.sibling && to.is_replica()) {
@@ -198,6 +200,9 @@ impl Cluster {
             if grant.must_lapse
                 && (has_lapsed || self.myself().is_replica() && !grant.slots.iter().any(is_ours))
             {
+                // A target that was replaced can return with a claim that nobody has heard.
+                must_outbid |= grant.slots.iter().any(|slot| self.serves(slot))
+                    && self.find_node(grant.to).is_some_and(Node::is_failed);
                 self.claim_again(grant.slots.iter());
                 continue;
             }
@@ -207,6 +212,9 @@ impl Cluster {
                 }
             }
             self.slots.grants.push(grant);
+        }
+        if must_outbid && !self.may_be_replaced() {
+            self.take_greatest_epoch();
         }
     }
 

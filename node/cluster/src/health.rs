@@ -33,7 +33,7 @@ pub enum DownReason {
     SlotsUncovered,
     /// It cannot reach a majority of the voting masters.
     Minority,
-    /// It can reach a majority again and waits for configuration changes before it serves.
+    /// It can reach a majority again, or has been replaced, and waits for configuration changes before it serves.
     Rejoining,
     /// With `synchronous-replication`: it can neither reach an in-sync replica nor have that replica removed from the set.
     Unconfirmed,
@@ -117,6 +117,9 @@ impl Cluster {
             if master && self.may_be_stale() { State::Fail(DownReason::Starting) } else { State::Ok };
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
+        }
+        if self.may_lose_slots_to_successor() {
+            state = State::Fail(DownReason::Rejoining);
         }
         if self.in_sync.is_cut_off {
             state = State::Fail(DownReason::Unconfirmed);

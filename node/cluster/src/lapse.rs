@@ -18,6 +18,7 @@ impl Cluster {
         self.slots.contact = None;
         if self.slots.grants.is_empty()
             && self.slots.offers.is_empty()
+            && self.slots.replaced_at.is_none()
             && self.slots_left_in_doubt().is_empty()
         {
             self.slots.in_contact_since = None;
@@ -25,6 +26,7 @@ impl Cluster {
         }
         self.watch_contact(now);
         self.settle_offers(now);
+        self.settle_succession();
         self.settle_grants(now);
         self.settle_slots_in_doubt();
     }

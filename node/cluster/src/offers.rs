@@ -7,8 +7,9 @@
 //! - SETSLOT NODE ends a move by MIGRATE. The keys are on no other shard, so the replica takes the slot when it is
 //!   promoted.
 //! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
-//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them, or if its
-//!   former master returns with the claim.
+//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
+//!
+//! The former master may return with its claim. It does not serve until its successor has had the time to take the slots.
 //!
 //! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. Offers count
 //! after a restart only if the files are certain to have the keys. So they are stored in `nodes.conf` by a promoted replica,
@@ -106,22 +107,6 @@ impl Cluster {
         }
     }
 
-    /// Takes those offered `slots` that the former master is about to win with a claim of this `epoch`. It would otherwise
-    /// stay a master, and serve them from files that may be older than the keys here.
-    pub(crate) fn take_claimed_offers(&mut self, slots: impl Iterator<Item = Slot>, epoch: u64, now: u64) {
-        for slot in slots {
-            let loses = |owner| self.nodes[owner].config_epoch < epoch;
-            if self.slots.offers.get(&slot).is_some_and(|offer| !offer.is_stored)
-                && self.slots.owner(slot).is_some_and(loses)
-            {
-                probe::mark(Mark::SuccessorTakesOffer);
-                self.take_offer(slot, now);
-                (self.todo.update_state, self.todo.announce) = (true, true);
-                self.save_later(true);
-            }
-        }
-    }
-
     /// Takes the offered slots that no other shard claims, and forgets the offers that have lapsed.
     pub(crate) fn settle_offers(&mut self, now: u64) {
         if self.slots.offers.values().any(|offer| offer.is_stored) && self.in_sync.is_whole.is_none() {
@@ -150,6 +135,19 @@ impl Cluster {
                 self.slots.importing.insert(slot, offer.from);
                 self.save_later(false);
             }
+        }
+    }
+
+    /// Whether this master has been replaced, and its successor may yet take the slots that it has left.
+    pub(crate) fn may_lose_slots_to_successor(&self) -> bool {
+        self.slots.replaced_at.is_some() && self.myself().serves_slots()
+    }
+
+    /// Ends that wait. It is twice as long as others, because the successor may have to rejoin the cluster first.
+    pub(crate) fn settle_succession(&mut self) {
+        let patience = 2 * self.config.manual_failover_timeout;
+        if self.slots.replaced_at.is_some_and(|since| self.has_heard_all_for(since, patience)) {
+            self.slots.replaced_at = None;
         }
     }
 

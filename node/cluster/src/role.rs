@@ -194,6 +194,7 @@ impl Cluster {
         let flags = &mut self.nodes[self.me].flags;
         flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
         flags.set(Flags::REPLICA, true);
+        self.slots.replaced_at = None;
         if full_sync {
             self.slots.close_all();
         }

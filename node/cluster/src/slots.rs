@@ -67,6 +67,8 @@ pub(crate) struct Slots {
     pub(crate) handed_over: BTreeMap<u64, SlotSet>,
     /// Slots that this node's master was about to claim.
     pub(crate) offers: BTreeMap<Slot, Offer>,
+    /// When this master has learned that it was replaced, until its successor can have no offers left.
+    pub(crate) replaced_at: Option<u64>,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,
     /// Slots of this shard that the target of a migration has asked for, with the epoch that its claim will exceed.
@@ -93,6 +95,7 @@ impl Slots {
             in_contact_since: None,
             contact: None,
             offers: BTreeMap::new(),
+            replaced_at: None,
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
             handed_over: BTreeMap::new(),

@@ -14,7 +14,7 @@ impl Cluster {
     /// epoch of a migration would take slots from that replica, or lose the keys when the replica claims them.
     pub fn may_be_replaced(&self) -> bool {
         let is_unsure = !matches!(self.state(), State::Ok | State::Fail(DownReason::SlotsUncovered));
-        self.has_replicas() && (is_unsure || self.may_be_stale())
+        self.has_replicas() && (is_unsure || self.may_be_stale()) || self.may_lose_slots_to_successor()
     }
 
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have

@@ -15,4 +15,5 @@ mod kit;
 mod moves;
 mod moves_and_failovers;
 mod orders;
+mod returning_target;
 mod siblings;

@@ -8,7 +8,7 @@ use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 
 /// The replicas of the source and of the target.
 const SOURCE_REPLICA: usize = 5;
-const TARGET_REPLICA: usize = 7;
+pub const TARGET_REPLICA: usize = 7;
 
 /// Five shards, so that elections need neither the source nor the target.
 fn cluster() -> (Net, Slot) {
@@ -22,7 +22,7 @@ fn tell(net: &mut Net, replica: usize, note: MoveNote, slot: Slot) {
 }
 
 /// Takes an atomic migration to the point where both replicas know of it.
-fn prepared() -> (Net, Slot) {
+pub fn prepared() -> (Net, Slot) {
     let (mut net, slot) = cluster();
     let (source, target) = (net.id(0), net.id(2));
     tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);

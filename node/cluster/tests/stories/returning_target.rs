@@ -1,0 +1,72 @@
+//! The target of a move is replaced before anybody has heard its claim, and returns with it.
+
+use base::Slot;
+use cluster::Stored;
+
+use crate::kit::Net;
+use crate::moves::{grant_and_take, has_deleted, is_served_by};
+use crate::moves_and_failovers::{TARGET_REPLICA, prepared};
+
+const TARGET: usize = 2;
+/// While this node is silent, the successor does not take the slot.
+const BYSTANDER: usize = 4;
+
+fn replaced() -> (Net, Slot) {
+    let (mut net, slot) = prepared();
+    // The election then has a greater epoch than the claim.
+    net.silent = [TARGET, BYSTANDER, BYSTANDER + 5].into();
+    net.with(TARGET_REPLICA, |node, _| node.raise_current_epoch(100));
+    grant_and_take(&mut net, &[slot], 0, TARGET);
+    net.advance(4000);
+    assert!(net.nodes[TARGET_REPLICA].myself().is_master() && !net.nodes[TARGET_REPLICA].serves(slot));
+    for node in &mut net.nodes {
+        let config = cluster::Config { require_full_coverage: false, ..node.config().clone() };
+        node.set_config(config, net.now);
+    }
+    (net, slot)
+}
+
+#[test]
+fn it_does_not_serve_a_slot_that_its_successor_will_take() {
+    for restarts in 0..3 {
+        let (mut net, slot) = replaced();
+        net.silent.insert(TARGET_REPLICA);
+        net.advance(4000);
+        net.silent = [BYSTANDER, BYSTANDER + 5].into();
+        for step in 0..300 {
+            if step % 100 == 0 && step / 100 < restarts {
+                net.restart_with(&[(TARGET, Stored::Snapshot)]);
+            }
+            net.advance(100);
+            assert!(!(net.nodes[TARGET].is_ok() && net.nodes[TARGET].serves(slot)), "{restarts} {step}");
+        }
+        net.silent.clear();
+        net.advance(10_000);
+        assert!(is_served_by(&net, slot, TARGET_REPLICA) && !has_deleted(&net, TARGET_REPLICA, slot));
+        assert!(net.nodes[TARGET].myself().is_replica() && net.nodes[TARGET].is_ok());
+    }
+}
+
+#[test]
+fn it_serves_a_slot_that_its_successor_has_lost() {
+    let (mut net, slot) = replaced();
+    net.silent.clear();
+    net.restart_with(&[(TARGET, Stored::Snapshot), (TARGET_REPLICA, Stored::Snapshot)]);
+    net.advance(15_000);
+    assert!(
+        is_served_by(&net, slot, TARGET) && net.nodes[TARGET].is_ok() && !has_deleted(&net, TARGET, slot)
+    );
+}
+
+#[test]
+fn it_does_not_take_a_slot_that_the_source_serves_again() {
+    let (mut net, slot) = replaced();
+    net.kill(TARGET);
+    net.silent.clear();
+    net.restart_with(&[(TARGET_REPLICA, Stored::Snapshot)]);
+    net.advance(20_000);
+    assert!(net.nodes[0].serves(slot) && !net.nodes[0].is_granted(slot));
+    net.restart_with(&[(TARGET, Stored::Snapshot)]);
+    net.advance(10_000);
+    assert!(is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot));
+}
