@@ -319,6 +319,8 @@ marks! {
     FlushOfCoreBreaksHistory,
     /// A process that follows a master has several cores parse one read.
     ReplicaParsesOnSeveralCores,
+    /// Cores copy their keys of a snapshot that a sibling is reading.
+    SnapshotIsSpreadOverCores,
     /// A process that follows a master looks for the owner of each key, because a slot has moved.
     ReplicaFollowsMovingSlot,
     /// A start continues the stream of the process from the offset in its AOFs.

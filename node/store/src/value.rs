@@ -78,6 +78,19 @@ macro_rules! define_value {
             $(#[doc = concat!("A [`types::", stringify!($name), "`].")] $name(types::$name),)*
         }
 
+        impl Value<'_> {
+            /// A copy that shares no memory with this value once it is stored.
+            pub fn copy(&self) -> Value<'_> {
+                match self {
+                    Value::Int(number) => Value::Int(*number),
+                    Value::Bytes(bytes) => Value::Bytes(bytes),
+                    Value::Raw(bytes) => Value::Raw(bytes),
+                    Value::Blob(blob) => Value::Bytes(blob),
+                    $(Value::$name(value) => ValueRef::$name(value).copy(),)*
+                }
+            }
+        }
+
         $(impl From<types::$name> for Value<'_> {
             fn from(value: types::$name) -> Self {
                 Value::$name(value)

@@ -282,7 +282,7 @@ impl Connection<'_> {
         let task = self.task;
         let mut staged = self.stage(memory, |core| match task.scope {
             Scope::Core => StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep),
-            Scope::Process => StagedLoad::begin_for_all_cores(&core.env, &core.data),
+            Scope::Process => StagedLoad::begin_for_all_cores(core),
         });
         let failed = if task.scope == Scope::Core { load_failed } else { Ended::Unusable };
         let mut loading = Loading::new(task.core.borrow().env.now_ms(), payload.length().unwrap_or(0));
@@ -292,8 +292,7 @@ impl Connection<'_> {
             loading.advance_to(payload.received());
             task.report(Link::ReceivingSnapshot(loading))?;
             self.stage(memory, |_| staged.feed(&bytes));
-            let mut load_slice = |core: &Core| staged.load_slice(&core.env, &core.data, SLICE);
-            while self.stage(memory, &mut load_slice).map_err(failed)? == Progress::More {
+            while self.load_slice(&mut staged, memory).map_err(failed)? == Progress::More {
                 task.yield_now().await?;
             }
             if let Some(used) = end {
@@ -303,6 +302,15 @@ impl Connection<'_> {
             }
             self.read().await?;
         }
+    }
+
+    fn load_slice(&self, staged: &mut StagedLoad, memory: &mut isize) -> Result<Progress, String> {
+        let progress = self.stage(memory, |core| staged.load_slice(&core.env, &core.data, SLICE))?;
+        let core = &mut *self.task.core.borrow_mut();
+        let added = staged.spread(core)?;
+        *memory += added;
+        core.replication.add_staged_bytes(added);
+        Ok(progress)
     }
 
     /// Counts what `work` allocates as the `memory` of the snapshot, for which no key is evicted.

@@ -3,6 +3,7 @@
 //! - `folders`: the folder of each core, and a start with another number of cores.
 //! - `snapshots`: produces a snapshot of the keys while commands change them, for a file or a replica.
 //! - `staged_load`, `load_options`, `load_progress`: loads a snapshot into a separate keyspace, and reports the progress.
+//! - `process_load`: spreads the keys of such a snapshot over all cores.
 //! - `rdb`: RDB files. [`Saves`] is their state on a core.
 //! - `aof`: the append-only file, [`Aof`].
 //! - `streams`: opens large files on the storage threads.
@@ -17,6 +18,7 @@ pub mod handlers;
 pub mod info;
 mod load_options;
 mod load_progress;
+mod process_load;
 pub mod rdb;
 mod recovery;
 mod snapshots;

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use base::{SLOT_COUNT, Slot, key_slot};
+use base::{Slot, key_slot};
 use cluster::SlotSet;
 use commands::AccessInfo;
 use rdb::format::Family;
@@ -16,7 +16,7 @@ use rdb::load::{Event, Key, LoadError, Loader};
 use replication::Id;
 use runtime::allocator;
 use runtime::log::{notice, routine};
-use store::{Databases, DbIndex, SlotTable};
+use store::{Databases, DbIndex, SlotTable, Value};
 
 use crate::core::Core;
 use crate::definitions;
@@ -27,6 +27,7 @@ use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy};
 use crate::storage::load_options::{
     CONFIG_EPOCH, ExistingKeys, ExpiredPolicy, FAMILY, KeyCounts, OPEN_SLOTS, Progress, debug_delay,
 };
+use crate::storage::process_load::ProcessKeys;
 use crate::writes::flush_all;
 
 /// Maximum number of empty keys to log by name.
@@ -55,8 +56,8 @@ pub struct StagedLoad {
     origin: Family,
     /// Keys loaded and skipped so far.
     counts: KeyCounts,
-    /// The memory of the keys of each slot, if they are going to other cores; otherwise empty.
-    slot_bytes: Vec<isize>,
+    /// The keys, if they are for all cores.
+    of_process: Option<ProcessKeys>,
     /// The memory of the value that is being decoded.
     value_bytes: isize,
 }
@@ -108,14 +109,25 @@ impl StagedLoad {
             stream_db: 0,
             open_slots: String::new(),
             counts: KeyCounts::default(),
-            slot_bytes: Vec::new(),
+            of_process: None,
             value_bytes: 0,
         }
     }
 
-    /// Begins to load a master's snapshot for [`StagedLoad::split_off`].
-    pub fn begin_for_all_cores(env: &Env, data: &Data) -> StagedLoad {
-        StagedLoad { slot_bytes: vec![0; SLOT_COUNT], ..StagedLoad::begin(env, data, ExpiredPolicy::Keep) }
+    /// Begins to load a snapshot for [`StagedLoad::split_off`]. [`StagedLoad::spread`] must follow each time slice.
+    pub fn begin_for_all_cores(core: &Core) -> StagedLoad {
+        let of_process = Some(ProcessKeys::new(core));
+        StagedLoad { of_process, ..StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep) }
+    }
+
+    fn must_spread(&self) -> bool {
+        self.of_process.as_ref().is_some_and(|keys| self.complete || keys.has_batch())
+    }
+
+    /// Calls [`ProcessKeys::spread`] if that is due.
+    pub fn spread(&mut self, core: &mut Core) -> Result<isize, String> {
+        let is_due = self.must_spread();
+        self.of_process.as_mut().filter(|_| is_due).map_or(Ok(0), |keys| keys.spread(core))
     }
 
     /// Loads only the keys of `slots`.
@@ -183,7 +195,7 @@ impl StagedLoad {
     /// Why the snapshot cannot be used, as part of a sentence.
     pub fn load_slice(&mut self, env: &Env, data: &Data, limit: Duration) -> Result<Progress, String> {
         let start = Instant::now();
-        while !self.complete && start.elapsed() < limit {
+        while !self.complete && !self.must_spread() && start.elapsed() < limit {
             let before = allocator::held_bytes() - std::mem::take(&mut self.value_bytes);
             let Some(event) =
                 self.loader.next(&data.settings().limits).map_err(|e: LoadError| e.to_string())?
@@ -191,21 +203,12 @@ impl StagedLoad {
                 self.value_bytes = allocator::held_bytes() - before;
                 return Ok(Progress::NeedsInput);
             };
-            let slot = match &event {
-                Event::Key(key) if !self.slot_bytes.is_empty() => Some(key_slot(&key.key)),
-                _ => None,
-            };
-            let staying = self.keys.slot_bytes() as isize;
-            self.handle_event(env, data, event)?;
-            if let Some(slot) = slot {
-                let staying = self.keys.slot_bytes() as isize - staying;
-                self.slot_bytes[slot.index()] += allocator::held_bytes() - before - staying;
-            }
+            self.handle_event(env, data, event, allocator::held_bytes() - before)?;
         }
         Ok(if self.complete { Progress::Complete } else { Progress::More })
     }
 
-    fn handle_event(&mut self, env: &Env, data: &Data, event: Event) -> Result<(), String> {
+    fn handle_event(&mut self, env: &Env, data: &Data, event: Event, bytes: isize) -> Result<(), String> {
         match event {
             Event::End => self.complete = true,
             Event::Sizes(..) => {}
@@ -226,7 +229,7 @@ impl StagedLoad {
             }
             Event::ModuleData(module) => notice!("Skipping the auxiliary data of the module '{module}'"),
             Event::Key(key) => {
-                self.add_key(env, data, key)?;
+                self.add_key(env, data, key, bytes)?;
                 debug_delay(env.config().persistence.key_load_delay, self.counts.loaded);
             }
         }
@@ -258,16 +261,16 @@ impl StagedLoad {
         }
     }
 
-    fn add_key(&mut self, env: &Env, data: &Data, key: Key) -> Result<(), String> {
-        let Key { key, value, expire_ms, idle_s, frequency } = key;
-        let Some(value) = value else {
+    /// Adds a key that has taken so many `bytes` of memory.
+    fn add_key(&mut self, env: &Env, data: &Data, mut key: Key, bytes: isize) -> Result<(), String> {
+        let Some(value) = key.value.take() else {
             self.counts.empty += 1;
             if self.counts.empty <= EMPTY_KEYS_NAMED {
-                notice!("rdbLoadObject skipping empty key: {}", key.escape_ascii());
+                notice!("rdbLoadObject skipping empty key: {}", key.key.escape_ascii());
             }
             return Ok(());
         };
-        if self.expired == ExpiredPolicy::Drop && expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
+        if self.expired == ExpiredPolicy::Drop && key.expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
             // Replicas that resume from the snapshot's position have the key too, and need its deletion in the stream.
             if self.replication_position().is_none() {
                 self.counts.expired += 1;
@@ -275,48 +278,30 @@ impl StagedLoad {
             }
             probe::mark(Mark::StartKeepsExpiredKey);
         }
-        let slot = key_slot(&key);
+        let slot = key_slot(&key.key);
         if self.slots.as_ref().is_some_and(|slots| !slots.contains(slot)) {
             return Ok(());
         }
-        if self.keys.get(slot, &key).is_some() {
-            return Err(format!("RDB has duplicated key '{}'", key.escape_ascii()));
+        if let Some(keys) = &mut self.of_process {
+            keys.push(self.keys.selected(), slot, Key { value: Some(value), ..key }, bytes);
+        } else if !insert_key(&mut self.keys, env, data, slot, &key, value) {
+            return Err(duplicated(&key.key));
         }
-        self.keys.set(slot, &key, value, expire_ms);
         self.counts.loaded += 1;
-        let used = frequency
-            .map(AccessInfo::Frequency)
-            .or(idle_s.map(AccessInfo::IdleSeconds))
-            .unwrap_or(AccessInfo::IdleSeconds(0));
-        if let (Some(clock), Some(entry)) =
-            (used.clock(env.now_ms(), data.settings().lfu), self.keys.get(slot, &key))
-        {
-            entry.set_clock(clock);
-        }
         Ok(())
     }
 
-    /// The highest database that has keys.
+    /// The highest database in which a snapshot for all cores has keys.
     pub fn last_database(&self) -> DbIndex {
-        self.keys.each().filter(|(_, keys)| !keys.is_empty()).map(|(db, _)| db).max().unwrap_or(0)
+        self.of_process.as_ref().map_or(0, ProcessKeys::last_database)
     }
 
     /// Takes the keys of `slots` out of the complete snapshot.
     pub fn split_off(&mut self, slots: &SlotSet) -> StagedPart {
-        let mut tables = Vec::new();
-        for db in self.keys.in_use() {
-            self.keys.select(db);
-            tables.extend(
-                slots
-                    .iter()
-                    .map(|slot| (db, slot, self.keys.take_slot(slot)))
-                    .filter(|(.., table)| !table.is_empty()),
-            );
-        }
+        let (tables, keys) = self.of_process.as_mut().expect("it is for all cores").take(slots);
         let ((functions, indexes), copied) =
             allocator::measure_allocation(|| (self.functions.clone(), self.indexes.clone()));
-        let keys: isize = slots.iter().map(|slot| self.slot_bytes[slot.index()]).sum();
-        let bytes = keys + allocator::bytes_of(&tables) + copied;
+        let bytes = keys + copied;
         allocator::add_held_bytes(-bytes);
         StagedPart { tables, functions, indexes, origin: self.origin, bytes }
     }
@@ -330,7 +315,7 @@ impl StagedLoad {
             let clash =
                 keys.iter().find(|(slot, entry)| core.data.keys().get_in(db, *slot, entry.key()).is_some());
             if let Some((_, entry)) = clash {
-                return Err(format!("RDB has duplicated key '{}'", entry.key().escape_ascii()));
+                return Err(duplicated(entry.key()));
             }
         }
         let policy = match present {
@@ -395,4 +380,29 @@ impl StagedLoad {
             }
         }
     }
+}
+
+/// Stores `value` with the name and the times of `key`. Returns false if there is such a key already.
+pub(super) fn insert_key(
+    keys: &mut Databases,
+    env: &Env,
+    data: &Data,
+    slot: Slot,
+    key: &Key,
+    value: Value<'_>,
+) -> bool {
+    let Key { key, expire_ms, idle_s, frequency, .. } = key;
+    if keys.get(slot, key).is_some() {
+        return false;
+    }
+    keys.set(slot, key, value, *expire_ms);
+    let used = frequency.map_or(AccessInfo::IdleSeconds(idle_s.unwrap_or(0)), AccessInfo::Frequency);
+    if let (Some(clock), Some(entry)) = (used.clock(env.now_ms(), data.settings().lfu), keys.get(slot, key)) {
+        entry.set_clock(clock);
+    }
+    true
+}
+
+pub(super) fn duplicated(key: &[u8]) -> String {
+    format!("RDB has duplicated key '{}'", key.escape_ascii())
 }

@@ -1,6 +1,4 @@
 //! Replaces the keys of all cores by those of the master's snapshot, at one moment.
-//!
-//! The core of the link has loaded the whole snapshot. The table of each slot moves from there to its core.
 
 use std::sync::{Mutex, PoisonError};
 
