@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 
 use kit::{run, standalone_peer};
 
@@ -22,6 +23,16 @@ fn source(variable: &str, args: &[&str]) -> (Process, Client) {
     client.line("SELECT 9");
     fill(&mut client);
     (source, client)
+}
+
+/// A server with two cores that is not running, and its empty directory.
+fn before_first_start(appendonly: &str) -> (Server, PathBuf) {
+    let mut server = Server::start(2, &["--appendonly", appendonly]);
+    server.process.kill();
+    let folder = server.process.folder.clone();
+    (0..2)
+        .for_each(|core| fs::remove_dir_all(folder.join((server.process.port + core).to_string())).unwrap());
+    (server, folder)
 }
 
 fn assert_same(source: &Process, server: &Server) {
@@ -72,12 +83,7 @@ fn a_first_start_shares_out_the_files_of_a_standalone_server() {
     let dump = source.folder.join("dump.rdb");
     fs::write(&dump, [fs::read(&dump).unwrap(), vec![0; 999]].concat()).unwrap();
     for (file, log) in [("dump.rdb", "no"), ("appendonlydir", "yes")] {
-        let mut server = Server::start(2, &["--appendonly", log]);
-        server.process.kill();
-        let folder = server.process.folder.clone();
-        (0..2).for_each(|core| {
-            fs::remove_dir_all(folder.join((server.process.port + core).to_string())).unwrap()
-        });
+        let (mut server, folder) = before_first_start(log);
         run("cp", &["-r", source.folder.join(file).to_str().unwrap(), folder.to_str().unwrap()]);
         assert!(
             server
@@ -96,11 +102,7 @@ fn a_first_start_shares_out_the_files_of_a_standalone_server() {
 
 #[test]
 fn an_import_drops_the_open_transaction_at_the_end_and_stops_at_damage() {
-    let mut server = Server::start(2, &["--appendonly", "yes"]);
-    server.process.kill();
-    let folder = server.process.folder.clone();
-    (0..2)
-        .for_each(|core| fs::remove_dir_all(folder.join((server.process.port + core).to_string())).unwrap());
+    let (mut server, folder) = before_first_start("yes");
     let mut import = |lines: &[&str], end: &str, options: &[&str]| {
         let mut bytes = Vec::new();
         lines.iter().for_each(|line| resp::write_command(&mut bytes, Vec::from_iter(line.split(' ')).iter()));
@@ -113,4 +115,43 @@ fn an_import_drops_the_open_transaction_at_the_end_and_stops_at_damage() {
     assert!(import(&open, "", &["--aof-load-truncated", "no"]).unwrap_err().contains("ends in the middle"));
     import(&open, "*1\r\n$4\r\nEX", &[]).unwrap();
     expect(&mut server.client(), "MGET a b c d", "*[1, null, null, 2]");
+}
+
+#[test]
+fn an_import_keeps_the_format_of_redis() {
+    let source = standalone_peer("REDIS8_SERVER", &[]);
+    expect(&mut Client::connect(source.port), "HSETEX a EX 9999 FIELDS 1 f v;SAVE", "+OK");
+    let (mut server, folder) = before_first_start("no");
+    fs::copy(source.folder.join("dump.rdb"), folder.join("dump.rdb")).unwrap();
+    server.process.restart(&[]).unwrap();
+    let saved = fs::read(folder.join(format!("{}/dump.rdb", server.process.port + 1))).unwrap();
+    assert_eq!(String::from_utf8_lossy(&saved[..9]), "REDIS0012");
+}
+
+#[test]
+fn a_repeated_import_keeps_the_indexes_and_the_keys_that_outlive_their_time() {
+    let source = Server::start(1, &[]);
+    let client = &mut source.client();
+    expect(client, "FT.CREATE i SCHEMA t TEXT;HSET b t word;SET a kept PXAT 4000000000000;SAVE", "+OK");
+    let mut bytes = fs::read(source.process.folder.join("dump.rdb")).unwrap();
+    let time = bytes.windows(8).position(|time| time == 4_000_000_000_000_u64.to_le_bytes()).unwrap();
+    bytes[time + 4..time + 8].fill(0);
+    bytes.last_chunk_mut::<8>().unwrap().fill(0); // No checksum.
+    let (mut server, folder) = before_first_start("yes");
+    for (last, is_valid) in [(["INCR", "b"], false), (["PERSIST", "a"], true)] {
+        let mut bytes = bytes.clone();
+        resp::write_command(&mut bytes, last.iter());
+        fs::write(folder.join("appendonly.aof"), bytes).unwrap();
+        assert_eq!(server.process.restart(&[]).is_ok(), is_valid);
+    }
+    // As after a crash just before the end of the import.
+    fs::write(folder.join(format!("{}/unfinished", server.process.port)), "import\n").unwrap();
+    for imports in [true, false] {
+        server.crash_and_restart(&[]);
+        assert_eq!(server.process.log().contains("Imported"), imports);
+        expect(&mut server.client(), "GET a", "kept");
+        wait_until("the key is indexed", || {
+            server.client().line("FT.SEARCH i word NOCONTENT") == client.line("FT.SEARCH i word NOCONTENT")
+        });
+    }
 }

@@ -104,11 +104,13 @@ pub fn install(core: &mut Core, commands: &[Command]) {
 
 /// Tells the ledger of the indexes that this core has loaded.
 pub fn files_loaded(core: &mut Core) {
+    // An import replaces what the start has loaded.
+    let replaces = core.alignment.has_begun || core.alignment.indexes.has_loaded;
     (core.alignment.indexes.has_loaded, core.alignment.indexes.position) = (true, None);
     let (commands, now_ms) = (core.data.indexes().commands(), core.env.now_ms());
     core.shared.indexes.change(|state| {
         let has_slots = state.owners.contains(&core.env.index()) || core.cluster.myself().is_voter();
-        if core.alignment.has_begun && (state.is_alone() || core.data.is_imported()) {
+        if replaces && (state.is_alone() || core.data.is_imported()) {
             state.ledger.keep_only(&commands, now_ms);
             commands.iter().for_each(|command| state.ledger.record(command, now_ms));
         } else if has_slots || state.owners.is_empty() {

@@ -1,7 +1,8 @@
-//! Replaces the keys of all cores by those of the master's snapshot, at one moment.
+//! Replaces the keys of all cores by those of a snapshot, at one moment.
 
 use std::sync::{Mutex, PoisonError};
 
+use cluster::SlotSet;
 use commands::Origin;
 
 use crate::core::Core;
@@ -16,8 +17,24 @@ pub(super) fn not_whole() -> Ended {
     Ended::Broken("the cores of this process are not the masters of all slots".to_owned())
 }
 
-/// Within a cross-core transaction: installs a complete snapshot. Returns `None` if a core takes no writes now.
+/// Within a cross-core transaction: installs a complete snapshot, and begins new AOFs. Returns `None` if a core takes no writes now.
 pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
+    Some(slots_for(core, staged)?.and_then(|slots| {
+        storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)).map_err(Ended::Unusable)
+    }))
+}
+
+/// The same for an import, which stores the keys when it ends.
+pub fn install_unlogged(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), String>> {
+    match slots_for(core, staged)? {
+        Ok(slots) => Some(replace_keys(core, staged, &slots)),
+        Err(Ended::Broken(why) | Ended::Unusable(why)) => Some(Err(why)),
+        Err(Ended::Replaced | Ended::NoTurn) => None,
+    }
+}
+
+/// The slots of each core, if they can take the snapshot.
+fn slots_for(core: &mut Core, staged: &StagedLoad) -> Option<Result<Vec<SlotSet>, Ended>> {
     let cores = core.all_cores();
     migration::collect_moving_slots(core, &cores);
     if core.on_cores(&cores, |core| takes_writes(core)).contains(&false) {
@@ -34,21 +51,21 @@ pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result
     if !is_whole(&core.cluster) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
         return Some(Err(not_whole()));
     }
-    let outcome = storage::replace_aofs(core, |core| {
-        // If the functions cannot be loaded, that shows here, before any keys are replaced.
-        let own = usize::from(core.env.index());
-        install_part(core, staged.split_off(&slots[own]))?;
-        let part = |(core, slots)| Mutex::new((core != own).then(|| staged.split_off(slots)));
-        let parts = Vec::from_iter(slots.iter().enumerate().map(part));
-        let outcomes = core.on_cores(&core.sibling_cores(), |core| {
-            let part =
-                parts[usize::from(core.env.index())].lock().unwrap_or_else(PoisonError::into_inner).take();
-            let outcome = part.map_or(Ok(()), |part| install_part(core, part));
-            Parcel::new(|| outcome.clone())
-        });
-        Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect::<Result<(), String>>()
+    Some(Ok(slots))
+}
+
+fn replace_keys(core: &mut Core, staged: &mut StagedLoad, slots: &[SlotSet]) -> Result<(), String> {
+    // If the functions cannot be loaded, that shows here, before any keys are replaced.
+    let own = usize::from(core.env.index());
+    install_part(core, staged.split_off(&slots[own]))?;
+    let part = |(core, slots)| Mutex::new((core != own).then(|| staged.split_off(slots)));
+    let parts = Vec::from_iter(slots.iter().enumerate().map(part));
+    let outcomes = core.on_cores(&core.sibling_cores(), |core| {
+        let part = parts[usize::from(core.env.index())].lock().unwrap_or_else(PoisonError::into_inner).take();
+        let outcome = part.map_or(Ok(()), |part| install_part(core, part));
+        Parcel::new(|| outcome.clone())
     });
-    Some(outcome.map_err(Ended::Unusable))
+    Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect()
 }
 
 /// Replaces the keys and the functions of this core.

@@ -25,6 +25,7 @@ use ::commands::{CommandResult, Error};
 pub(super) use apply::{apply, parse};
 pub(super) use commands::Commands;
 pub use failover::fail_over;
+pub(super) use install::install_unlogged;
 use runtime::executor;
 use runtime::log::notice;
 

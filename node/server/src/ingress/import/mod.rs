@@ -1,12 +1,10 @@
 //! Shares the files of a standalone server out to the cores, at their first start. The files are only read.
 //!
-//! They are applied like the stream of a master (`follow`), for which a `snapshot` becomes commands. So each key reaches the
-//! core that owns it, and from there that core's files and replicas.
-
-mod snapshot;
+//! They are loaded like the snapshot and the stream of a master (`follow`).
 
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use config::{Config, reason};
 use recovery::DataFiles;
@@ -15,11 +13,14 @@ use runtime::log::{notice, warning};
 
 use crate::core::Core;
 use crate::ingress::follow::{self, Commands};
-use crate::ingress::import::snapshot::Snapshot;
 use crate::process::folders::folder;
 use crate::storage::aof::files::Folder;
-use crate::storage::{Scope, read_whole, save_despite_running};
+use crate::storage::{Progress, Scope, StagedLoad, read_whole, request_aof_rewrite, save_despite_running};
 
+/// Maximum time to decode keys before other tasks run.
+const SLICE: Duration = Duration::from_millis(1);
+
+const NOT_STORED: &str = "The imported data cannot be stored: see above. Exiting.";
 const TRUNCATED: &str = "it ends in the middle";
 
 /// Imports the files in `dir` and has the cores store what they got. All cores answer LOADING until then.
@@ -32,11 +33,13 @@ pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
     let mut flush = Vec::new();
     resp::write_command(&mut flush, ["FLUSHALL"].iter());
     resp::write_command(&mut flush, ["FUNCTION", "FLUSH"].iter());
-    follow::parse(&mut core.borrow_mut(), &mut commands, &flush);
+    apply(core, &mut commands, &flush).await?;
     let may_truncate = core.borrow().env.config().persistence.aof_load_truncated;
     for path in &files {
         let failure = |why: &str| format!("{} cannot be imported: {why}. Exiting.", path.display());
-        read_file(core, path, &mut commands).await.map_err(|why| failure(&why))?;
+        read_file(core, path, files.first() == Some(path), &mut commands)
+            .await
+            .map_err(|why| failure(&why))?;
         if !commands.bytes().is_empty() {
             if !may_truncate || files.last() != Some(path) {
                 return Err(failure(TRUNCATED));
@@ -49,6 +52,9 @@ pub async fn import_files(core: &RefCell<Core>) -> Result<(), String> {
         );
     }
     warn_of_others(core.borrow().env.config(), &files);
+    if core.borrow().env.config().persistence.appendonly && !rewrite_aofs(core).await {
+        return Err(NOT_STORED.to_owned());
+    }
     finish_import(&mut core.borrow_mut())
 }
 
@@ -76,46 +82,54 @@ fn warn_of_others(config: &Config, imported: &[PathBuf]) {
     }
 }
 
-/// Applies a snapshot, if the file begins with one, and then its commands. An incomplete rest stays in `commands`.
-async fn read_file(core: &RefCell<Core>, path: &Path, commands: &mut Commands) -> Result<(), String> {
+/// Loads a snapshot, if the file `is_first` and begins with one, and then its commands. An incomplete rest stays in `commands`.
+async fn read_file(
+    core: &RefCell<Core>,
+    path: &Path,
+    is_first: bool,
+    commands: &mut Commands,
+) -> Result<(), String> {
     let (mut file, _) = read_whole(&core.borrow().env, path).map_err(|e| reason(&e))?;
     let mut part = Vec::new();
     file.read(&mut part).await.map_err(|e| reason(&e))?;
     let is_dump = path.ends_with(&core.borrow().env.config().persistence.dbfilename);
-    let mut snapshot = (is_dump || rdb::load::begins_file(&part)).then(|| Snapshot::new(&core.borrow()));
-    loop {
-        match &mut snapshot {
-            Some(snapshot) => {
-                snapshot.feed(&part);
-                let mut next = || snapshot.next_commands(&core.borrow().data.settings().limits);
-                while let Some(bytes) = next()? {
-                    apply(core, commands, bytes).await?;
-                }
+    if is_dump || is_first && rdb::load::begins_file(&part) {
+        let mut staged = StagedLoad::begin_for_all_cores(&core.borrow());
+        while !staged.is_complete() {
+            if part.is_empty() {
+                return Err(TRUNCATED.to_owned());
             }
-            None => apply(core, commands, &part).await?,
-        }
-        if let Some(ended) = snapshot.take_if(|snapshot| snapshot.is_complete()) {
-            // As in Redis, padding at the end of an RDB file does not matter. Commands do: it may be a renamed AOF.
-            if is_dump && ended.rest().first().is_some_and(|byte| !b"*#".contains(byte)) {
-                return Ok(());
+            staged.feed(&part);
+            while load_slice(&mut core.borrow_mut(), &mut staged)? == Progress::More {
+                executor::yield_now().await;
             }
-            apply(core, commands, ended.rest()).await?;
+            file.read(&mut part).await.map_err(|e| reason(&e))?;
         }
-        file.read(&mut part).await.map_err(|e| reason(&e))?;
-        if part.is_empty() {
-            return if snapshot.is_none() { Ok(()) } else { Err(TRUNCATED.to_owned()) };
+        follow::with_cores(core, |core| follow::install_unlogged(core, &mut staged)).await?;
+        (*commands, part) = (Commands::new(staged.stream_db()), [staged.rest(), &part].concat());
+        // As in Redis, padding at the end of an RDB file does not matter. Commands do: it may be a renamed AOF.
+        if is_dump && part.first().is_some_and(|byte| !b"*#".contains(byte)) {
+            return Ok(());
         }
     }
+    while !part.is_empty() {
+        apply(core, commands, &part).await?;
+        file.read(&mut part).await.map_err(|e| reason(&e))?;
+    }
+    Ok(())
+}
+
+fn load_slice(core: &mut Core, staged: &mut StagedLoad) -> Result<Progress, String> {
+    let progress = staged.load_slice(&core.env, &core.data, SLICE)?;
+    staged.spread(core).map(|_| progress)
 }
 
 /// Adds `bytes` to `commands`, and runs those that are complete.
 ///
 /// # Errors
 /// Why the data cannot be taken, as part of a sentence.
-async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: impl AsRef<[u8]>) -> Result<(), String> {
-    follow::parse(&mut core.borrow_mut(), commands, bytes.as_ref());
-    // A large key would be in memory once more.
-    drop(bytes);
+async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: &[u8]) -> Result<(), String> {
+    follow::parse(&mut core.borrow_mut(), commands, bytes);
     if let ([_, ..], _) = commands.complete_bytes() {
         follow::with_cores(core, |core| follow::apply(core, commands))
             .await
@@ -124,6 +138,24 @@ async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: impl AsRef<
     }
     executor::yield_now().await;
     commands.error.take().map_or(Ok(()), Err)
+}
+
+/// Writes the keys to new base files, and returns whether that has worked. It comes last, because a base file leaves out
+/// expired keys, which later commands may still need.
+async fn rewrite_aofs(core: &RefCell<Core>) -> bool {
+    let begin = |core: &mut Core| {
+        core.aof.cancel_rewrite(&mut core.data);
+        // A failure shows in the results.
+        let _ = request_aof_rewrite(core);
+    };
+    follow::with_cores(core, |core| Some(core.on_cores(&core.all_cores(), begin))).await;
+    follow::with_cores(core, |core| {
+        let outcomes = core.on_cores(&core.all_cores(), |core| core.aof.rewrite_outcome());
+        // The rewrites of the others would wait for an AOF that cannot be written.
+        let has_failed = outcomes.contains(&Some(false)) || core.shared.aof_progress.error().is_some();
+        (has_failed || !outcomes.contains(&None)).then_some(!has_failed)
+    })
+    .await
 }
 
 fn finish_import(core: &mut Core) -> Result<(), String> {
@@ -135,7 +167,7 @@ fn finish_import(core: &mut Core) -> Result<(), String> {
     });
     let is_logged = core.env.config().persistence.appendonly;
     if has_errors.contains(&true) || !is_logged && save_despite_running(core, Scope::Process).is_err() {
-        return Err("The imported data cannot be stored: see above. Exiting.".to_owned());
+        return Err(NOT_STORED.to_owned());
     }
     // If the mark came back after a power failure, the next start would drop all that was written since.
     let first = folder(core.env.config(), &core.env.process().cores()[0]);

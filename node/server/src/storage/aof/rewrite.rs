@@ -219,6 +219,12 @@ impl Aof {
         placed.is_ok()
     }
 
+    /// Whether the last rewrite has succeeded; `None` while one is running or scheduled.
+    pub fn rewrite_outcome(&self) -> Option<bool> {
+        (!self.rewrites.is_running() && !self.rewrites.is_scheduled())
+            .then_some(self.rewrites.results().last_ok)
+    }
+
     /// Cancels the rewrite in progress, if any. The current files stay valid.
     pub fn cancel_rewrite(&mut self, data: &mut Data) {
         if let Some((id, temporary)) = self.rewrites.cancel() {
