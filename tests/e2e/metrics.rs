@@ -101,6 +101,15 @@ fn a_busy_core_is_missed_and_the_others_are_told() {
 }
 
 #[test]
+fn a_replica_of_the_ingress_counts_on_one_core() {
+    let ingress = free_ports(1).to_string();
+    let (_server, port) = server(2, &["--ingress-port", &ingress]);
+    let _replica = kit::standalone_peer("VALKEY_SERVER", &["--replicaof", "127.0.0.1", &ingress]);
+    let count = |core| samples(port)[&format!("ringmaster_replication_replicas{{core=\"{core}\"}}")];
+    wait_until("it is counted", || count(0) + count(1) == 1.0);
+}
+
+#[test]
 fn a_replica_and_its_lag_are_shown() {
     let (server, port) = server(1, &[]);
     let (replica, replica_port) = server_without_slots();

@@ -159,3 +159,23 @@ fn a_transaction_that_revokes_a_key_does_not_serve_its_user() {
     expect(&mut admin, "MULTI;ACL SETUSER u resetkeys;RPUSH a 1;EXEC;LLEN a", ":1");
     assert!(next(&mut worker).starts_with("-NOPERM"));
 }
+
+#[test]
+fn a_command_counts_once_whether_it_waits_or_not() {
+    let server = Server::start(2, &[]);
+    let (mut writer, mut reader) = (server.client(), server.client());
+    expect(&mut writer, "XGROUP CREATE {a}s g 0 MKSTREAM;XGROUP CREATE {b}s g 0 MKSTREAM", "+OK");
+    for (name, arguments, write) in [
+        ("xreadgroup", "GROUP g c BLOCK 0 STREAMS {a}s {b}s > >", "XADD {b}s * f v"),
+        ("blpop", "a b 0", "RPUSH b x"),
+        ("blmove", "a b LEFT LEFT 0", "RPUSH a x"),
+    ] {
+        send(&mut reader, &format!("{name} {arguments}"));
+        wait_until("it waits", || writer.info("blocked_clients") == "1");
+        writer.line(write);
+        next(&mut reader);
+        expect(&mut reader, &format!("{write};{name} {arguments}"), "");
+        let stats = writer.line("INFO commandstats").text();
+        assert!(stats.contains(&format!("cmdstat_{name}:calls=2,")), "{stats}");
+    }
+}

@@ -311,8 +311,16 @@ pub(super) const METRICS: &[Metric] = &[
         "1 if the node is a replica",
         Read::One(|core| f64::from(core.replication.is_replica() || health::is_group_replica(core))),
     ),
-    gauge("replication_offset_bytes", "Current replication offset", Read::Info("master_repl_offset")),
-    gauge("replication_replicas", "Connected replicas", Read::Info("connected_slaves")),
+    gauge(
+        "replication_offset_bytes",
+        "Replication offset of the core, which differs from that of the ingress",
+        Read::Info("master_repl_offset"),
+    ),
+    gauge(
+        "replication_replicas",
+        "Replicas that are connected to the core, including those of the ingress",
+        Read::One(|core| core.replication.lag_bytes_samples(&core.env).len() as f64),
+    ),
     gauge(
         "replication_replica_lag_bytes",
         "Bytes that each `replica` has not acknowledged",

@@ -99,7 +99,12 @@ pub(super) fn run_with_lent_keys(
     }
     let outcome = outcome.open();
     if command.cross_core == CrossCore::Lend(Lend::EachStream) && !outcome.resp.starts_with(b"-") {
-        return Ok(read_each_stream(core, request, &owners).unwrap_or(outcome));
+        let read = read_each_stream(core, request, &owners);
+        // The first step has left the count to the end of a wait. The others have added their time.
+        if read.is_some() && outcome.block.is_some() && context.counts {
+            core.telemetry.count_call(&core.env, command, 0, false);
+        }
+        return Ok(read.unwrap_or(outcome));
     }
     Ok(outcome)
 }
