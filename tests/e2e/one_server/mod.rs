@@ -14,6 +14,7 @@ mod moved_memory;
 mod open_slots;
 mod order;
 mod permissions;
+mod replica_cores;
 mod replicas;
 mod roles;
 mod script_messages;

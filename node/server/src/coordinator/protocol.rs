@@ -444,6 +444,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
     let has_noted_slots = core.coordinator.is_brief();
     let due = core.visit_cores(&cores, |core| {
         core.seal_share(&tickets);
+        core.aof.show_appended();
         if !has_noted_slots {
             core.propagation.unsettled_mut().begin_with_all();
         }

@@ -131,7 +131,7 @@ fn load_slice(core: &mut Core, staged: &mut StagedLoad) -> Result<Progress, Stri
 async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: &[u8]) -> Result<(), String> {
     follow::parse(&mut core.borrow_mut(), commands, bytes);
     if let ([_, ..], _) = commands.complete_bytes() {
-        follow::with_cores(core, |core| follow::apply(core, commands))
+        follow::with_cores(core, |core| follow::apply(core, commands, &mut None))
             .await
             .map_err(|failure| failure.why)?;
         commands.remove_complete();

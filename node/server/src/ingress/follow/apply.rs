@@ -3,17 +3,20 @@
 //! So readers, saves and append-only files see only states that the master has had. Each core gets the commands for its
 //! own slots, and all run them at the same time. A command that needs several slots, such as FLUSHALL, runs between two
 //! such rounds.
+//!
+//! No reply waits for the AOFs, so the transaction itself must follow the earlier ones in them. One core that has a share of
+//! the last of these stands for all others, as for a pipeline (`ingress::log_order`).
 
 use aof::Reader;
-use base::Slot;
 use base::probe::{self, Mark};
-use commands::table::CommandRef;
+use base::{Slot, key_slot};
+use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, ExpiredKeys};
 use resp::Reply;
 
-use crate::coordinator::Cores;
+use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::ingress::cross_core::serves_settled;
+use crate::ingress::cross_core::{keys_of, owner_of, serves_settled};
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::follow::run::{
@@ -78,12 +81,17 @@ pub fn parse(core: &mut Core, commands: &mut Commands, bytes: &[u8]) {
 }
 
 /// Within a cross-core transaction: runs the complete commands. Returns `None`, and runs none, if a core takes no writes
-/// now. After a failure the other commands still run.
-pub fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Failure>> {
+/// now. After a failure the other commands still run. `last_writer` is the core that stands for the earlier commands, if one is known.
+pub fn apply(
+    core: &mut Core,
+    commands: &Commands,
+    last_writer: &mut Option<u16>,
+) -> Option<Result<(), Failure>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
-    let are_sorted = confirm_owners(core, &parts, stream)?;
+    let are_sorted = confirm_owners(core, &parts, stream, *last_writer)?;
     // The acknowledgement waits for the AOFs as a reply of this core would.
-    if super::link::confirms(core) && parts.iter().any(|(_, range)| !range.is_empty()) {
+    let ties_own_log = super::link::confirms(core) && parts.iter().any(|(_, range)| !range.is_empty());
+    if ties_own_log {
         core.coordinator.tie_own_log();
     }
     let mut failures = Vec::new();
@@ -103,6 +111,13 @@ pub fn apply(core: &mut Core, commands: &Commands) -> Option<Result<(), Failure>
         failures.extend(run_on_owners(core, &round, stream));
         core.end_batch();
     });
+    let mut writers = core.cores_of_transaction().into_iter();
+    *last_writer = match ties_own_log || core.propagation.has_writes() {
+        true => Some(core.env.index()),
+        false => {
+            writers.find(|one| core.visit_core(*one, |core| core.propagation.has_writes())).or(*last_writer)
+        }
+    };
     Some(failures.into_iter().next().map_or(Ok(()), Err))
 }
 
@@ -113,13 +128,45 @@ fn owners(core: &Core, parts: &[Part<'_>]) -> Cores {
     core.all_cores().into_iter().filter(has_any).collect()
 }
 
+/// The slots of the commands that no core runs alone, each with its probable owner. `None` if they may need any core.
+fn further_slots(core: &Core, parts: &[Part<'_>], stream: &[u8]) -> Option<Vec<(u16, Slot)>> {
+    let mut slots = Vec::new();
+    for (piece, range) in parts {
+        for (command, _, words) in
+            piece.indexes(None, range).iter().map(|index| piece.command(*index, stream))
+        {
+            let (row, words) = (command.row, Words::from_iter(words));
+            let args = &Args::new(&words);
+            match row.run {
+                Run::Data(_) if !row.is_on_all_keys() && !row.has_patterns(args) => {}
+                Run::Server(ServerCommand::Publish) => {}
+                _ => return None,
+            }
+            for slot in keys_of(row, args).into_iter().map(key_slot) {
+                slots.push((owner_of(core, slot)?, slot));
+            }
+        }
+    }
+    Some(slots)
+}
+
 /// Whether each core serves the slots of the commands that were sorted out for it. `None` if a core that is needed takes
 /// no writes now.
-fn confirm_owners(core: &mut Core, parts: &[Part<'_>], stream: &[u8]) -> Option<bool> {
-    // No reply waits for the AOFs, so only the transaction itself can tie these commands to those before them.
-    let needs_all = core.env.config().persistence.appendonly
-        || parts.iter().any(|(piece, range)| !piece.indexes(None, range).is_empty());
-    let cores = if needs_all { core.all_cores() } else { owners(core, parts) };
+fn confirm_owners(
+    core: &mut Core,
+    parts: &[Part<'_>],
+    stream: &[u8],
+    last_writer: Option<u16>,
+) -> Option<bool> {
+    let (further, progress) = (further_slots(core, parts, stream), &core.shared.aof_progress);
+    let cores = match further.as_ref().filter(|_| !progress.is_partly_on()) {
+        Some(further) => {
+            let mut earlier = core.all_cores();
+            earlier.retain(|one| last_writer.is_none_or(|last| last == *one) && !progress.has_settled(*one));
+            distinct(further.iter().map(|(owner, _)| *owner).chain(owners(core, parts)).chain(earlier))
+        }
+        None => core.all_cores(),
+    };
     let answers = core.on_cores(&cores, |core| {
         let own = Some(core.env.index());
         let serves = |(piece, range): &Part<'_>| {
@@ -127,7 +174,10 @@ fn confirm_owners(core: &mut Core, parts: &[Part<'_>], stream: &[u8]) -> Option<
                 piece.indexes(own, range).iter().flat_map(|index| piece.command(*index, stream).0.slot);
             slots.all(|slot| serves_settled(&core.cluster, slot))
         };
-        takes_writes(core) && parts.iter().all(serves)
+        let mut slots = further.iter().flatten().filter(|(owner, _)| Some(*owner) == own);
+        takes_writes(core)
+            && parts.iter().all(serves)
+            && slots.all(|(_, slot)| serves_settled(&core.cluster, *slot))
     });
     if !answers.contains(&false) {
         return Some(true);

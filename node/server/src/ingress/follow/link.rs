@@ -10,6 +10,7 @@ use replication::{ReplicaInfo, SyncReply};
 use runtime::executor;
 
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::ingress::follow::apply::{apply, parse};
 use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
@@ -19,7 +20,7 @@ use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command};
 use crate::storage::{StagedLoad, record_applied};
 
-/// Bytes per read and core. All cores are held while the commands of one read run.
+/// Bytes per read and core. The cores are held while their commands of one read run.
 const READ_BYTES: usize = 64 * 1024;
 
 /// The time between two acknowledgements.
@@ -115,13 +116,13 @@ fn greeting(core: &Core) -> ReplicaInfo {
 
 /// Applies the stream, and appends it to that of the process.
 async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -> Result<Infallible, Ended> {
-    let (core, mut acks) = (task.core(), Acks::default());
+    let (core, mut acks, mut last_writer) = (task.core(), Acks::default(), None);
     let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
     task.report(Link::Following)?;
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
         if let (bytes @ [_, ..], db) = commands.complete_bytes() {
-            let run = |core: &mut Core| Some(apply(core, &commands)?.map_err(Ended::from));
+            let run = |core: &mut Core| Some(apply(core, &commands, &mut last_writer)?.map_err(Ended::from));
             change_keys(task, run, |shared| shared.relay(bytes, db)).await?;
             commands.remove_complete();
         }
@@ -173,7 +174,7 @@ async fn change_keys(
 #[derive(Default)]
 struct Acks {
     last: Option<Instant>,
-    /// When the cores were last asked about their AOFs.
+    /// When it has last looked at the AOFs.
     looked: Option<Instant>,
     /// The offset at which it has last asked.
     asked: u64,
@@ -204,15 +205,18 @@ impl Acks {
             return (self.synced, self.awaited) = (None, None);
         }
         let is_early = confirms(core) && self.looked.is_some_and(|at| at.elapsed() < FSYNC_POLL);
-        if self.synced == Some(offset) || is_early || core.begin_cross_core().is_err() {
+        if self.synced == Some(offset) || is_early {
             return;
         }
         self.looked = Some(Instant::now());
-        let positions = core.on_cores(&core.all_cores(), |core| aof_positions(core));
-        core.end_cross_core(false);
-        let Some((written, synced)) = positions.into_iter().collect::<Option<(Vec<u64>, Vec<u64>)>>() else {
+        let Some(positions) = core.aof.durability(&core.shared.aof_progress) else {
             return (self.synced, self.awaited) = (None, None);
         };
+        // A core that holds no replies is not woken when the others have stored their shares.
+        for core_index in core.mesh.siblings().filter(|one| !core.shared.aof_progress.has_settled(*one)) {
+            core.mesh.send(core_index, || Message::ShareStored);
+        }
+        let (written, synced): (Vec<u64>, Vec<u64>) = positions.into_iter().unzip();
         let is_synced =
             |positions: &[u64]| positions.iter().zip(&synced).all(|(position, synced)| synced >= position);
         let reached = self.awaited.take_if(|(_, positions)| is_synced(positions)).map(|(offset, _)| offset);
@@ -221,10 +225,4 @@ impl Acks {
             self.awaited.get_or_insert((offset, written));
         }
     }
-}
-
-/// The position of this core's writes, and up to which its AOF is synced; `None` while the AOF is not on.
-fn aof_positions(core: &Core) -> Option<(u64, u64)> {
-    let offset = core.replication.offset();
-    Some((offset, core.aof.synced_offset(offset)?))
 }

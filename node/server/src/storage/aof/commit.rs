@@ -23,7 +23,9 @@ use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::storage::aof::Aof;
+use crate::storage::aof::State;
 use crate::storage::aof::links::{Links, Positions};
+use crate::storage::aof::progress::AofProgress;
 use crate::storage::aof::resume::{mark_offset, renew_offset};
 use crate::storage::aof::writer::Writer;
 
@@ -46,7 +48,28 @@ impl Aof {
             }
             Some(links) => links.safe(),
         };
-        self.set_durable(durable)
+        let has_grown = self.set_durable(durable);
+        self.links
+            .iter()
+            .for_each(|links| links.show_durable((self.state == State::On).then_some(self.durable)));
+        has_grown
+    }
+
+    /// Lets the coordinator that releases this core see that its share is not stored yet.
+    pub fn show_appended(&self) {
+        self.links
+            .iter()
+            .zip(self.writer())
+            .for_each(|(links, writer)| links.show_appended(writer.appended()));
+    }
+
+    /// [`AofProgress::durability`], also with a single core. `None` unless a start would load the AOFs.
+    pub fn durability(&self, progress: &AofProgress) -> Option<Vec<(u64, u64)>> {
+        let all = match self.links {
+            Some(_) => progress.durability()?,
+            None => vec![(self.writer()?.appended(), self.durable)],
+        };
+        self.is_in_force().then_some(all)
     }
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.

@@ -131,6 +131,7 @@ impl Links {
     /// Notes that it no longer does.
     pub fn close_writer(&self) {
         self.progress.writers.fetch_sub(1, SeqCst);
+        self.show_durable(None);
         self.replacement().leave(self.core.into());
     }
 
@@ -307,6 +308,19 @@ impl Links {
         update(&board.settled, self.settled);
         self.order.cover(self.progress.boards(), self.settled);
         audience
+    }
+
+    /// Publishes the end of a share ahead of the other positions.
+    pub fn show_appended(&self, position: u64) {
+        self.board().appended.store(position, SeqCst);
+    }
+
+    /// Publishes the durable `position`, if the AOF is on.
+    pub fn show_durable(&self, position: Option<u64>) {
+        let (shown, value) = (&self.board().durable, position.map_or(0, |position| position + 1));
+        if shown.load(SeqCst) != value {
+            shown.store(value, SeqCst);
+        }
     }
 
     /// Takes back the request of [`Links::publish`] to be woken.

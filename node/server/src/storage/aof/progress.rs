@@ -30,6 +30,8 @@ pub(super) struct Board {
     pub(super) written: AtomicU64,
     pub(super) synced: AtomicU64,
     pub(super) settled: AtomicU64,
+    /// One more than the position that no crash can take away, or 0 while the AOF is not on.
+    pub(super) durable: AtomicU64,
     /// The greatest of its positions that a settled write of a sibling comes after (`order`).
     pub(super) covered: AtomicU64,
     /// How many of its shares have left the merge.
@@ -110,6 +112,24 @@ impl AofProgress {
             Relation::Fixed => board.fixed.load(SeqCst),
         };
         (0..).zip(self.boards.iter().map(position))
+    }
+
+    /// Whether some cores append their commands, but not all.
+    pub fn is_partly_on(&self) -> bool {
+        (1..self.boards.len() as u64).contains(&self.writers.load(SeqCst))
+    }
+
+    /// Whether `core` is known to have settled its share of each transaction that has held it.
+    pub fn has_settled(&self, core: u16) -> bool {
+        let board = &self.boards[usize::from(core)];
+        board.appended.load(SeqCst) <= board.settled.load(SeqCst)
+    }
+
+    /// For each core, the end of these shares and its durable position; `None` unless all AOFs are on.
+    pub(super) fn durability(&self) -> Option<Vec<(u64, u64)>> {
+        let of =
+            |board: &Board| Some((board.appended.load(SeqCst), board.durable.load(SeqCst).checked_sub(1)?));
+        self.boards.iter().map(of).collect()
     }
 
     /// Whether any core has appended a command.

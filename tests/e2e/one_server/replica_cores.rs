@@ -1,0 +1,48 @@
+//! Which cores of a replica with an AOF take part in applying the stream. `b`, `c`, `d` and `a` are keys of its cores 0 to 3.
+
+use kit::standalone_peer;
+
+use super::*;
+
+/// A master with its client, and a replica whose link is on core 1.
+fn pair(appendfsync: &str) -> (Process, Client, Server) {
+    let master = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
+    let replica = Server::start(4, &["--appendonly", "yes", "--appendfsync", appendfsync]);
+    let (mut writer, client) = (Client::connect(master.port), &mut replica.client_on(1));
+    expect(client, &format!("REPLICAOF 127.0.0.1 {}", master.port), "+OK");
+    wait_until("the link is up", || client.info("master_link_status") == "up");
+    expect(&mut writer, "MSET {a}0 0 {b}0 0;WAITAOF 0 1 0", "*[:0, :1]");
+    (master, writer, replica)
+}
+
+#[test]
+fn a_busy_core_does_not_delay_the_writes_of_the_others() {
+    let (_master, mut writer, replica) = pair("always");
+    let mut busy = replica.core(2);
+    send(&mut busy, "DEBUG LOG stalls;DEBUG SLEEP 1000");
+    wait_until("it stalls", || replica.process.log().contains("LOG: stalls"));
+    for write in ["SET a 1", "RENAME a b", "PUBLISH d x", "MSET a 2 c 3"] {
+        expect(&mut writer, &format!("{write};WAITAOF 0 1 20000"), "*[:0, :1]");
+    }
+    expect(&mut replica.core(0), "GET b", "1");
+}
+
+#[test]
+fn a_crash_keeps_no_write_without_the_earlier_ones() {
+    let (mut master, mut writer, mut replica) = pair("everysec");
+    expect(&mut replica.core(3), "DEBUG AOF-FLUSH-SLEEP 500000", "+OK");
+    for write in ["SET a 1", "PUBLISH d x", "SET b 1"] {
+        expect(&mut writer, &format!("{write};WAIT 1 0"), ":1");
+    }
+    expect(&mut replica.core(0), "GET b", "1");
+    master.kill();
+    replica.crash_and_restart(&[]);
+    expect(&mut replica.client(), "MGET a b", "*[1, 1]");
+}
+
+#[test]
+fn an_fsync_is_not_confirmed_before_the_core_of_the_key_has_written() {
+    let (_master, mut writer, replica) = pair("always");
+    expect(&mut replica.core(3), "DEBUG AOF-FLUSH-SLEEP 1000000000", "+OK");
+    expect(&mut writer, "SET a 1;WAITAOF 0 1 1500", "*[:0, :0]");
+}
