@@ -176,7 +176,7 @@ def main():
     parser.add_argument("--scripts", default="tagged", help="the value of ingress-parallel-scripts")
     parser.add_argument("applications", nargs="*", default=list(APPLICATIONS), help=" ".join(APPLICATIONS))
     options = parser.parse_args()
-    server = production("ours", f"--ingress-standalone yes --ingress-parallel-scripts {options.scripts}", options.cores)
+    server, _ = production("ours", f"--ingress-standalone yes --ingress-parallel-scripts {options.scripts}", options.cores)
     for name in options.applications:
         locked, held, total = run(server, name, options.jobs)
         print(f"{name:13}{locked / total:7.2%} serialized ({locked} of {total} requests), {held / total:.1%} hold their cores", flush=True)

@@ -40,7 +40,7 @@ if __name__ == "__main__":
     argparse.ArgumentParser(description=__doc__).parse_args()
     server = standalone("ours")
     hot = profile(server, [(port, LONE_REQUESTS) for port in (server.port, server.client_port)], 0.97)
-    server = production("ours", "--ingress-parallel-scripts tagged", cores=8)
+    server, _ = production("ours", "--ingress-parallel-scripts tagged", cores=8)
     hot += profile(server, [(server.client_port, f"-t {name} --cluster no -c 8 -D 2") for name in WORKLOADS], 0.92)
     symbols = subprocess.check_output(["nm", "--just-symbols", os.path.join(RELEASE, "ringmaster")], text=True)
     instances = collections.Counter(map(pattern, symbols.split()))

@@ -162,12 +162,12 @@ def standalone(kind, options="", cores=1, binary=None, cpu=None):
 
 
 def production(kind, options="", cores=1, cpus=(None, None)):
-    """Like `standalone`, with an AOF and a replica. `cpus` are those of the master and the replica."""
+    """A `standalone` master and its replica, both with an AOF. `cpus` are theirs."""
     options = f"--bind 127.0.0.1 --appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0 {options}"
     master, replica = (standalone(kind, options, cores, cpu=cpu) for cpu in cpus)
     replica.client.call("REPLICAOF", "127.0.0.1", master.client_port)
     wait_until("the replica is in sync", lambda: replica.client.info("replication").get("master_link_status") == "up")
-    return master
+    return master, replica
 
 
 def form_cluster(ports, owners=None):

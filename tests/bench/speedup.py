@@ -57,8 +57,8 @@ def main():
     options = parser.parse_args()
     options.cpus = [None if options.share_cpus else end(os.sched_getaffinity(0)) for end in (min, max)]
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
-    valkey = production("valkey", cpus=options.cpus)
-    ours = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores, options.cpus)
+    valkey, _ = production("valkey", cpus=options.cpus)
+    ours, _ = production("ours", f"--metrics-port {{last_port}} --ingress-parallel-scripts {options.scripts}", options.cores, options.cpus)
     if options.floor:
         floor = Server(f"{RELEASE}/examples/floor --port {{port}} --dir {{dir}} --cores {options.cores}", options.cpus[0])
         floor.client_port = floor.port
