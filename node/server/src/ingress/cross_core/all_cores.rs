@@ -15,9 +15,11 @@ use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
 use crate::ingress::cross_core::copies::without_copies;
+use crate::ingress::cross_core::cores_of_command;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
 use crate::ingress::cross_core::locate::is_read_only_replica;
 use crate::ingress::fan_out::{Plan, begin_report, plan_of, reply_merge, reply_of_part, run_server_part};
+use crate::ingress::queued::is_message;
 use crate::mesh::sized_message::Parcel;
 use crate::scripts::with_internal_client;
 use crate::{migration, pubsub};
@@ -123,6 +125,11 @@ fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: 
         run_server_part(core, client, command, &Args::new(words), (context.session, 0))
     };
     let (own, mut cores) = (core.env.index(), core.claimed_cores());
+    // The keys of a master's commands are held already, so a later subscriber cannot find them unchanged.
+    if is_message(command) && core.data.is_replaying() {
+        let needed = cores_of_command(core, command, &Args::new(words));
+        cores.retain(|core| needed.contains(*core));
+    }
     let mut merged = None;
     let mut whole = PartialReply::new(merge, cores.len());
     if command.has_rule(table::SNAPSHOT) {

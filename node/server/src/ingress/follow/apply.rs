@@ -10,7 +10,7 @@
 use aof::Reader;
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
-use commands::table::{CommandRef, Run, ServerCommand};
+use commands::table::{CommandRef, Run};
 use commands::{Args, Error, ExpiredKeys};
 use resp::Reply;
 
@@ -22,6 +22,7 @@ use crate::ingress::follow::piece::{Piece, Router};
 use crate::ingress::follow::run::{
     check_reply, describe_failure, imported_context, run_imported, takes_writes,
 };
+use crate::ingress::queued::is_message;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch::{REQUESTS, prefetch_keys};
@@ -139,7 +140,7 @@ fn further_slots(core: &Core, parts: &[Part<'_>], stream: &[u8]) -> Option<Vec<(
             let args = &Args::new(&words);
             match row.run {
                 Run::Data(_) if !row.is_on_all_keys() && !row.has_patterns(args) => {}
-                Run::Server(ServerCommand::Publish) => {}
+                _ if is_message(row) => {}
                 _ => return None,
             }
             for slot in keys_of(row, args).into_iter().map(key_slot) {
