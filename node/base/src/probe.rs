@@ -319,6 +319,8 @@ marks! {
     FlushOfCoreBreaksHistory,
     /// A process that follows a master has several cores parse one read.
     ReplicaParsesOnSeveralCores,
+    /// It applies one read in several batches.
+    ReplicaSplitsRead,
     /// Cores copy their keys of a snapshot that a sibling is reading.
     SnapshotIsSpreadOverCores,
     /// A process that follows a master looks for the owner of each key, because a slot has moved.

@@ -130,13 +130,13 @@ fn load_slice(core: &mut Core, staged: &mut StagedLoad) -> Result<Progress, Stri
 /// Why the data cannot be taken, as part of a sentence.
 async fn apply(core: &RefCell<Core>, commands: &mut Commands, bytes: &[u8]) -> Result<(), String> {
     follow::parse(&mut core.borrow_mut(), commands, bytes);
-    if let ([_, ..], _) = commands.complete_bytes() {
+    while let ([_, ..], _) = commands.complete_bytes() {
         follow::with_cores(core, |core| follow::apply(core, commands, &mut None))
             .await
             .map_err(|failure| failure.why)?;
         commands.remove_complete();
+        executor::yield_now().await;
     }
-    executor::yield_now().await;
     commands.error.take().map_or(Ok(()), Err)
 }
 

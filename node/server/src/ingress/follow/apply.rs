@@ -1,4 +1,4 @@
-//! Runs the commands of one read from the master, as one cross-core transaction.
+//! Runs a batch of commands from the master, usually those of one read, as one cross-core transaction.
 //!
 //! So readers, saves and append-only files see only states that the master has had. Each core gets the commands for its
 //! own slots, and all run them at the same time. A command that needs several slots, such as FLUSHALL, runs between two

@@ -4,11 +4,12 @@
 //! look like the start of a command. A piece counts only if the one before it ends exactly there, since a value may look
 //! like a command too. Otherwise its bytes are parsed again.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use aof::Reader;
 use base::Slot;
-use base::probe;
+use base::probe::{self, Mark};
 use store::DbIndex;
 
 use crate::ingress::follow::piece::{Piece, Place, Router};
@@ -18,6 +19,9 @@ const PIECE_BYTES: usize = 16 * 1024;
 
 /// The capacity that is kept after a large command, in bytes.
 const KEEP_BYTES: usize = 4 * 1024 * 1024;
+
+/// A batch ends at so many [`Piece::stops`]. The AOF gets such a command as its result, which stays in memory until then.
+const STOPS_MAX: usize = 16;
 
 /// Some of the commands of a piece.
 pub(super) type Part<'a> = (&'a Piece, Range<usize>);
@@ -34,6 +38,9 @@ pub struct Commands {
     reader: Reader,
     /// The start of a transaction whose EXEC has not come, with the index of its piece.
     open_transaction: Option<(usize, Place)>,
+    /// Likewise, the places at which a batch can end early, and the one at which the last has.
+    stops: VecDeque<(usize, Place)>,
+    applied: Option<(usize, Place)>,
     pub(super) asks_for_ack: bool,
     /// What is wrong with the next bytes. What comes before them can still be applied.
     pub error: Option<String>,
@@ -103,6 +110,9 @@ impl Commands {
         if piece.end.bytes == piece.start {
             return;
         }
+        let stops =
+            piece.stops.drain(..).filter(|(_, is_outside)| *is_outside || self.open_transaction.is_none());
+        self.stops.extend(stops.map(|(place, _)| (self.pieces.len(), place)));
         if piece.ends_transaction || piece.open_transaction.is_some() {
             self.open_transaction = piece.open_transaction.map(|place| (self.pieces.len(), place));
         }
@@ -112,33 +122,55 @@ impl Commands {
         self.pieces.push(piece);
     }
 
-    /// The commands that can be applied: none of a transaction whose EXEC has not come.
+    /// Where the next batch ends early, if it does.
+    fn stop(&self) -> Option<(usize, Place)> {
+        // Some command must be left for the last batch.
+        let count = probe::limit(STOPS_MAX, 1);
+        (self.stops.len() > count).then(|| self.stops[count - 1])
+    }
+
+    /// The next batch of commands. It has none of a transaction whose EXEC has not come.
     pub(super) fn complete(&self) -> Vec<Part<'_>> {
-        let (whole, last) = match self.open_transaction {
-            Some((index, place)) => (&self.pieces[..index], Some((&self.pieces[index], 0..place.commands))),
-            None => (&self.pieces[..], None),
-        };
-        whole.iter().map(|piece| (piece, 0..piece.end.commands)).chain(last).collect()
+        let mut parts = Vec::from_iter(self.pieces.iter().map(|piece| (piece, 0..piece.end.commands)));
+        if let Some((index, place)) = self.stop().or(self.open_transaction) {
+            parts.truncate(index + 1);
+            parts[index].1.end = place.commands;
+        }
+        if let Some((index, place)) = self.applied {
+            parts[index].1.start = place.commands;
+            parts.drain(..index);
+        }
+        parts
     }
 
     /// The part of the stream that has them, and the database that is selected behind it.
     pub fn complete_bytes(&self) -> (&[u8], DbIndex) {
-        match self.open_transaction {
-            Some((index, place)) => {
-                (&self.bytes[..place.bytes], place.db.unwrap_or(self.pieces[index].first_db))
-            }
-            None => (&self.bytes[..self.parsed], self.db),
+        let (end, db) = self.end();
+        (&self.bytes[self.applied.map_or(0, |(_, place)| place.bytes)..end], db)
+    }
+
+    fn end(&self) -> (usize, DbIndex) {
+        match self.stop().or(self.open_transaction) {
+            Some((index, place)) => (place.bytes, place.db.unwrap_or(self.pieces[index].first_db)),
+            None => (self.parsed, self.db),
         }
     }
 
-    /// Removes the commands that were applied. The rest is parsed again with the next bytes.
-    pub fn remove_complete(&mut self) {
-        let (bytes, db) = self.complete_bytes();
-        self.bytes.drain(..bytes.len());
+    /// Removes the batch that was applied, and returns whether another follows. If not, the rest is parsed again with the next bytes.
+    pub fn remove_complete(&mut self) -> bool {
+        let (end, db) = self.end();
+        self.applied = self.stop();
+        self.stops.drain(..self.stops.partition_point(|(_, place)| place.bytes <= end));
+        if self.applied.is_some() {
+            probe::mark(Mark::ReplicaSplitsRead);
+            return true;
+        }
+        self.bytes.drain(..end);
         self.pieces.clear();
         self.reader.next();
         (self.parsed, self.db, self.open_transaction) = (0, db, None);
         self.bytes.shrink_to(KEEP_BYTES);
+        false
     }
 }
 
@@ -156,12 +188,16 @@ mod tests {
         bytes
     }
 
-    /// Adds `bytes` as a process of `cores` does. Takes the complete commands, each after its database.
+    /// Adds `bytes` as a process of `cores` does. Takes the first batch of commands, each after its database.
     fn receive(commands: &mut Commands, bytes: &[u8], cores: usize) -> Vec<String> {
         let router = &Router { settings: &data_settings(&Config::default()), cores, owner: |_| Some(0) };
         let ranges = commands.push(bytes, router);
         let parse = |range| Piece::parse(commands.bytes(), range, &mut Reader::default(), router);
         commands.complete_with(Vec::from_iter(ranges.into_iter().map(parse)), router);
+        take_batch(commands)
+    }
+
+    fn take_batch(commands: &mut Commands) -> Vec<String> {
         let text = |piece: &Piece, index| {
             let (_, db, words) = piece.command(index, commands.bytes());
             format!("{db} {}", Vec::from_iter(words.map(String::from_utf8_lossy)).join(" "))
@@ -189,6 +225,11 @@ mod tests {
                         .repeat(random.below(seed % 8 + 1) as usize);
                     lines.push(format!("MSET a {number}{decoy} b 2"));
                     wanted.extend([format!("{db} MSET a {number}{decoy}"), format!("{db} MSET b 2")]);
+                    if random.below(4) == 0 {
+                        ends.extend((!is_transaction).then_some(wanted.len()));
+                        lines.push("RENAME a b".to_owned());
+                        wanted.push(format!("{db} RENAME a b"));
+                    }
                 }
                 lines.extend(is_transaction.then(|| "EXEC".to_owned()));
                 ends.push(wanted.len());
@@ -200,6 +241,10 @@ mod tests {
             {
                 seen.extend(receive(&mut commands, read, 5));
                 assert!(ends.contains(&seen.len()), "seed {seed}: a part of a transaction");
+                while let ([_, ..], _) = commands.complete_bytes() {
+                    seen.extend(take_batch(&mut commands));
+                    assert!(ends.contains(&seen.len()), "seed {seed}: a batch ends in a transaction");
+                }
             }
             assert!(seen == wanted && commands.bytes().is_empty(), "seed {seed}");
         }

@@ -121,10 +121,12 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
     task.report(Link::Following)?;
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
-        if let (bytes @ [_, ..], db) = commands.complete_bytes() {
+        while let (bytes @ [_, ..], db) = commands.complete_bytes() {
             let run = |core: &mut Core| Some(apply(core, &commands, &mut last_writer)?.map_err(Ended::from));
             change_keys(task, run, |shared| shared.relay(bytes, db)).await?;
-            commands.remove_complete();
+            if commands.remove_complete() {
+                executor::yield_now().await;
+            }
         }
         commands.error.take().map_or(Ok(()), |why| Err(Ended::Unusable(why)))?;
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;

@@ -56,6 +56,10 @@ pub(super) struct Piece {
     words: Vec<Range<usize>>,
     /// The indexes of the commands that each core runs alone, and last those of the other commands.
     by_core: Vec<Vec<usize>>,
+    /// The ends of the commands and transactions that use the keys of several slots at once. Those before its first EXEC
+    /// may be inside a transaction of an earlier piece, and have `false`.
+    pub(super) stops: Vec<(Place, bool)>,
+    needs_stop: bool,
     /// It has an EXEC.
     pub(super) ends_transaction: bool,
     /// The place before its last MULTI, if no EXEC follows.
@@ -83,6 +87,8 @@ impl Piece {
             commands: Vec::with_capacity(expected),
             words: Vec::with_capacity(3 * expected),
             by_core: vec![Vec::new(); router.cores + 1],
+            stops: Vec::new(),
+            needs_stop: false,
             ends_transaction: false,
             open_transaction: None,
             asks_for_ack: false,
@@ -106,6 +112,9 @@ impl Piece {
                     (piece.end.bytes, piece.end.commands) = (piece.end.bytes + len, piece.commands.len())
                 }
                 Err(why) => return Piece { error: Some(why), ..piece },
+            }
+            if piece.open_transaction.is_none() && std::mem::take(&mut piece.needs_stop) {
+                piece.stops.push((piece.end, piece.ends_transaction));
             }
         }
         piece
@@ -154,7 +163,10 @@ impl Piece {
                 KeySlots::Across,
                 CrossCore::Split(Split { first: 1, width, condition: Condition::None, .. }),
             ) => words[1..].chunks(width).for_each(|item| add(Some(key_slot(item[0])), &words[..1], item)),
-            _ => add(None, &[], words),
+            _ => {
+                add(None, &[], words);
+                self.needs_stop |= matches!(row.run, Run::Data(_));
+            }
         }
         Ok(())
     }
