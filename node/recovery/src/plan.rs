@@ -60,7 +60,7 @@ pub enum Step {
     RestorePreviousAof,
     /// Notes that the AOF lacks later writes.
     MarkOutdated,
-    /// Keeps the AOF aside, because the AOFs lack the data of a core.
+    /// Keeps the AOF aside, because the AOFs lack data.
     SetAofAside,
     /// Notes that [`Operation::NewAofs`] is undone.
     EndGoingBack,
@@ -177,6 +177,10 @@ fn drops_aofs(
     has_later_save: bool,
 ) -> Result<bool, Refusal> {
     let (homes, appendonly) = (&directory.homes, config.persistence.appendonly);
+    // Those of an interrupted import would hide the snapshots of this one, once the AOF is turned on.
+    if directory.unfinished == Some(Operation::Import) && !appendonly {
+        return Ok(true);
+    }
     let goes_back = directory.unfinished == Some(Operation::NewAofs);
     let with_aof = || homes.iter().filter(|home| home.aof().is_some());
     let was_off =

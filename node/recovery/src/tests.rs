@@ -62,6 +62,7 @@ const TABLE: &str = "
     aof           | run=1 tx          | run=1 off         | cut=1 MarkOutdated Aof, MarkOutdated Aof
     # Unfinished operations
     aof import      | run=1 set         |        | Aof, Nothing
+    import          | run=1 set         |        | SetAofAside Nothing, Nothing
     aof saved=1     | run=1             | dump=1 | ! Core 0: 0/dump.rdb is missing
     aof saved=1     | run=1 dump=1      | dump=1 | KeepDump Aof, KeepDump Dump
     aof             | run=2 previous    | run=2  | RemovePreviousAof Aof, Aof

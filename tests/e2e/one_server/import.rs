@@ -155,3 +155,28 @@ fn a_repeated_import_keeps_the_indexes_and_the_keys_that_outlive_their_time() {
         });
     }
 }
+
+/// An RDB file without a checksum, with the key `a` and the expired key `b`.
+const SMALL_DUMP: &[u8] =
+    b"REDIS0010\xfe\0\0\x01a\x011\xfc\x01\0\0\0\0\0\0\0\0\x01b\x011\xff\0\0\0\0\0\0\0\0";
+
+#[test]
+fn the_expired_keys_of_a_dump_take_no_memory() {
+    let (mut server, folder) = before_first_start("no");
+    fs::write(folder.join("dump.rdb"), SMALL_DUMP).unwrap();
+    server.process.restart(&[]).unwrap();
+    let counts =
+        ["loaded", "expired"].map(|what| server.client().info(&format!("rdb_last_load_keys_{what}")));
+    assert_eq!(counts, ["1", "1"]);
+}
+
+#[test]
+fn the_aofs_of_a_failed_import_do_not_hide_a_later_one() {
+    let (mut server, folder) = before_first_start("yes");
+    fs::write(folder.join("dump.rdb"), &SMALL_DUMP[..12]).unwrap();
+    assert!(server.process.restart(&[]).unwrap_err().contains("ends in the middle"));
+    fs::write(folder.join("dump.rdb"), SMALL_DUMP).unwrap();
+    server.process.restart(&["--appendonly", "no"]).unwrap();
+    server.crash_and_restart(&[]);
+    expect(&mut server.client(), "GET a", "1");
+}

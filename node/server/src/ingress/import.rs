@@ -15,7 +15,9 @@ use crate::core::Core;
 use crate::ingress::follow::{self, Commands};
 use crate::process::folders::folder;
 use crate::storage::aof::files::Folder;
-use crate::storage::{Progress, Scope, StagedLoad, read_whole, request_aof_rewrite, save_despite_running};
+use crate::storage::{
+    ExpiredPolicy, Progress, Scope, StagedLoad, read_whole, request_aof_rewrite, save_despite_running,
+};
 
 /// Maximum time to decode keys before other tasks run.
 const SLICE: Duration = Duration::from_millis(1);
@@ -94,7 +96,8 @@ async fn read_file(
     file.read(&mut part).await.map_err(|e| reason(&e))?;
     let is_dump = path.ends_with(&core.borrow().env.config().persistence.dbfilename);
     if is_dump || is_first && rdb::load::begins_file(&part) {
-        let mut staged = StagedLoad::begin_for_all_cores(&core.borrow());
+        let expired = if is_dump { ExpiredPolicy::Drop } else { ExpiredPolicy::Keep };
+        let mut staged = StagedLoad::begin_for_all_cores(&core.borrow(), expired);
         while !staged.is_complete() {
             if part.is_empty() {
                 return Err(TRUNCATED.to_owned());

@@ -282,7 +282,7 @@ impl Connection<'_> {
         let task = self.task;
         let mut staged = self.stage(memory, |core| match task.scope {
             Scope::Core => StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep),
-            Scope::Process => StagedLoad::begin_for_all_cores(core),
+            Scope::Process => StagedLoad::begin_for_all_cores(core, ExpiredPolicy::Keep),
         });
         let failed = if task.scope == Scope::Core { load_failed } else { Ended::Unusable };
         let mut loading = Loading::new(task.core.borrow().env.now_ms(), payload.length().unwrap_or(0));

@@ -99,7 +99,7 @@ fn take_step(step: &Step, home: &Home, source: Source, first: &DataFiles) -> Res
             let mark = files.manifest.with_extension("outdated");
             fs::write(&mark, "").and_then(|()| durable::sync_folder_of(&mark)).map_err(failed)?;
         }
-        Step::SetAofAside => set_aside(aof, "the AOFs are outdated, and lack the data of a core")?,
+        Step::SetAofAside => set_aside(aof, "the AOFs are outdated, and lack some of the data")?,
         Step::EndGoingBack => {
             probe::mark(Mark::StartTakesBackFullSync);
             warning!(

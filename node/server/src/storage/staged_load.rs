@@ -69,6 +69,8 @@ pub struct StagedPart {
     /// The commands that define the search indexes.
     indexes: Vec<::search::Command>,
     origin: Family,
+    /// The first part has the number of all keys that were skipped as expired.
+    expired: u64,
     /// Its memory, which counts on no core meanwhile.
     bytes: isize,
 }
@@ -79,6 +81,7 @@ impl StagedPart {
         allocator::add_held_bytes(self.bytes);
         let mut staged = StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep);
         (staged.functions, staged.indexes, staged.origin) = (self.functions, self.indexes, self.origin);
+        staged.counts.expired = self.expired;
         for (db, slot, table) in self.tables {
             staged.counts.loaded += table.len() as u64;
             staged.keys.select(db);
@@ -115,9 +118,9 @@ impl StagedLoad {
     }
 
     /// Begins to load a snapshot for [`StagedLoad::split_off`]. [`StagedLoad::spread`] must follow each time slice.
-    pub fn begin_for_all_cores(core: &Core) -> StagedLoad {
+    pub fn begin_for_all_cores(core: &Core, expired: ExpiredPolicy) -> StagedLoad {
         let of_process = Some(ProcessKeys::new(core));
-        StagedLoad { of_process, ..StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep) }
+        StagedLoad { of_process, ..StagedLoad::begin(&core.env, &core.data, expired) }
     }
 
     fn must_spread(&self) -> bool {
@@ -255,6 +258,10 @@ impl StagedLoad {
             name if name == rdb::file::INEXACT.as_bytes() => self.is_inexact = true,
             name if name == OPEN_SLOTS.as_bytes() => self.open_slots = shown.into_owned(),
             name if name == CONFIG_EPOCH.as_bytes() => self.config_epoch = shown.parse().ok(),
+            // The commands that follow may need them.
+            b"aof-base" | b"aof-preamble" if text == b"1" && self.of_process.is_some() => {
+                self.expired = ExpiredPolicy::Keep
+            }
             b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
             b"repl-offset" => self.stream.1 = shown.parse().ok(),
             _ => {}
@@ -272,7 +279,8 @@ impl StagedLoad {
         };
         if self.expired == ExpiredPolicy::Drop && key.expire_ms.is_some_and(|at_ms| at_ms < env.now_ms()) {
             // Replicas that resume from the snapshot's position have the key too, and need its deletion in the stream.
-            if self.replication_position().is_none() {
+            // None can after an import.
+            if self.replication_position().is_none() || self.of_process.is_some() {
                 self.counts.expired += 1;
                 return Ok(());
             }
@@ -303,7 +311,14 @@ impl StagedLoad {
             allocator::measure_allocation(|| (self.functions.clone(), self.indexes.clone()));
         let bytes = keys + copied;
         allocator::add_held_bytes(-bytes);
-        StagedPart { tables, functions, indexes, origin: self.origin, bytes }
+        StagedPart {
+            tables,
+            functions,
+            indexes,
+            origin: self.origin,
+            expired: std::mem::take(&mut self.counts.expired),
+            bytes,
+        }
     }
 
     /// Moves the keys and functions of the complete snapshot into the core.
