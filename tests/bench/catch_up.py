@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """How fast a replica applies a stream that it is behind: the ingress with more and more cores, beside a standalone Valkey.
 
-usage: catch_up.py [--commands 5000000] [--rounds 5] [--cores 1 2]
+usage: catch_up.py [--commands 5000000] [--rounds 5] [--cores 1 2] [--every-tenth "PUBLISH a b"]
 
 This program is the master. It sends SETs of 64 bytes on a million keys from a file, which takes little CPU, and waits for
 the acknowledgement. The first round creates the keys and is not counted. Rounds alternate; shown are medians.
@@ -16,9 +16,9 @@ EMPTY_SNAPSHOT = b"REDIS0010\xff" + bytes(8)
 class Link:
     """A replica that is connected to this program."""
 
-    def __init__(self, template: str):
+    def __init__(self, template: str, room: int = 10):
         listener = socket.create_server(("127.0.0.1", 0))
-        self.server = Server(f"{template} --replicaof 127.0.0.1 {listener.getsockname()[1]}")
+        self.server = Server(f"{template} --replicaof 127.0.0.1 {listener.getsockname()[1]}", room=room)
         self.link, self.offset = Client(listener.accept()[0]), 0
         while (name := self.request()[0].upper()) != b"PSYNC":
             self.link.send(b"+PONG\r\n" if name == b"PING" else b"+OK\r\n")
@@ -46,15 +46,17 @@ def main() -> None:
     parser.add_argument("--commands", type=int, default=5_000_000)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--cores", type=int, nargs="+", default=[1, 2])
+    parser.add_argument("--every-tenth", type=str.split, help="a command in the place of every tenth SET")
     options = parser.parse_args()
     stream = tempfile.TemporaryFile()
     command = Client.encode(["SET", "key:%06d", "v" * 64]).replace(b"$8\r\nkey", b"$10\r\nkey")
-    stream.writelines(command % random.randrange(1_000_000) for _ in range(options.commands))
+    other = options.every_tenth and Client.encode(options.every_tenth)
+    stream.writelines(other if other and number % 10 == 0 else command % random.randrange(1_000_000) for number in range(options.commands))
     stream.flush()
     patient = "--repl-timeout 3600"
     links = {"valkey": Link(peer("valkey", f"--cluster-enabled no {patient}"))}
     for cores in options.cores:
-        links[f"{cores} cores"] = Link(f"{ours(cores=cores)} --ingress-port {{other_port}} {patient}")
+        links[f"{cores} cores"] = Link(f"{ours(cores=cores)} --ingress-port {{other_port}} {patient}", 2 * cores + 2)
     rounds = [[link.seconds_for(stream) for link in links.values()] for _ in range(1 + options.rounds)][1:]
     figures = [[median(values) for values in zip(*runs)] for runs in zip(*rounds)]
     for name, (seconds, cpu) in zip(links, figures):

@@ -64,3 +64,25 @@ fn the_results_of_many_commands_on_several_cores_are_not_logged_at_once() {
     assert!(peak_kb() < before + 60_000, "from {before} kB to {}", peak_kb());
     expect(&mut replica.client(), "STRLEN a", ":300001");
 }
+
+#[test]
+fn commands_on_one_slot_keep_their_order_with_those_on_several() {
+    let (_master, mut writer, replica) = pair("everysec");
+    let random = &mut base::Random::new(1);
+    for round in 0..40 {
+        writer.lines((0..200).map(|number| {
+            let (one, other) = (random.below(30), random.below(30));
+            match random.below(40) {
+                0 if one != other => format!("COPY {one} {other} REPLACE"),
+                1 | 2 => format!("LMOVE {one} {other} LEFT RIGHT"),
+                3 => format!("DEL {one} {other}"),
+                4 => format!("PUBLISH {one} x"),
+                5 if round % 10 == 0 => "SWAPDB 0 1".to_owned(),
+                _ => format!("RPUSH {one} {number}"),
+            }
+        }));
+        expect(&mut writer, "WAIT 1 0", ":1");
+        assert_eq!(replica.client().line("DEBUG DIGEST"), writer.line("DEBUG DIGEST"), "round {round}");
+    }
+    assert_eq!(writer.info("sync_full"), "1");
+}

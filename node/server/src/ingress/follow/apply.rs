@@ -1,8 +1,8 @@
 //! Runs a batch of commands from the master, usually those of one read, as one cross-core transaction.
 //!
 //! So readers, saves and append-only files see only states that the master has had. Each core gets the commands for its
-//! own slots, and all run them at the same time. A command that needs several slots, such as FLUSHALL, runs between two
-//! such rounds.
+//! own slots, and all run them at the same time. Commands on several slots cannot run that way. The coordinator runs
+//! them afterwards, in their order with all other commands on these slots.
 //!
 //! No reply waits for the AOFs, so the transaction itself must follow the earlier ones in them. One core that has a share of
 //! the last of these stands for all others, as for a pipeline (`ingress::log_order`).
@@ -10,6 +10,7 @@
 use aof::Reader;
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
+use cluster::SlotSet;
 use commands::table::{CommandRef, Run};
 use commands::{Args, Error, ExpiredKeys};
 use resp::Reply;
@@ -89,7 +90,7 @@ pub fn apply(
     last_writer: &mut Option<u16>,
 ) -> Option<Result<(), Failure>> {
     let (parts, stream) = (commands.complete(), commands.bytes());
-    let are_sorted = confirm_owners(core, &parts, stream, *last_writer)?;
+    let serial = confirm_owners(core, &parts, stream, *last_writer)?;
     // The acknowledgement waits for the AOFs as a reply of this core would.
     let ties_own_log = super::link::confirms(core) && parts.iter().any(|(_, range)| !range.is_empty());
     if ties_own_log {
@@ -98,18 +99,18 @@ pub fn apply(
     let mut failures = Vec::new();
     with_expired_keys(core, ExpiredKeys::Keep, |core| {
         core.begin_batch();
-        let mut round = Vec::new();
-        for (piece, mut rest) in parts {
-            let apart = if are_sorted { piece.indexes(None, &rest).to_vec() } else { rest.clone().collect() };
-            for index in apart {
-                round.push((piece, rest.start..index));
-                failures.extend(run_on_owners(core, &std::mem::take(&mut round), stream));
-                failures.extend(run_anywhere(core, piece, index, stream).err());
-                rest.start = index + 1;
-            }
-            round.push((piece, rest));
+        failures.extend(run_on_owners(core, &parts, &serial, stream));
+        for (piece, range) in &parts {
+            let indexes = match serial.is_empty() {
+                true => piece.indexes(None, range).to_vec(),
+                false => {
+                    range.clone().filter(|index| piece.command(*index, stream).0.is_in(&serial)).collect()
+                }
+            };
+            failures.extend(
+                indexes.into_iter().filter_map(|index| run_anywhere(core, piece, index, stream).err()),
+            );
         }
-        failures.extend(run_on_owners(core, &round, stream));
         core.end_batch();
     });
     let mut writers = core.cores_of_transaction().into_iter();
@@ -151,14 +152,14 @@ fn further_slots(core: &Core, parts: &[Part<'_>], stream: &[u8]) -> Option<Vec<(
     Some(slots)
 }
 
-/// Whether each core serves the slots of the commands that were sorted out for it. `None` if a core that is needed takes
-/// no writes now.
+/// Holds the cores of a batch, and returns the slots whose commands must run one by one: all, if a command may need any core or a
+/// slot has moved. `None` if a core that is needed takes no writes now.
 fn confirm_owners(
     core: &mut Core,
     parts: &[Part<'_>],
     stream: &[u8],
     last_writer: Option<u16>,
-) -> Option<bool> {
+) -> Option<SlotSet> {
     let (further, progress) = (further_slots(core, parts, stream), &core.shared.aof_progress);
     let cores = match further.as_ref().filter(|_| !progress.is_partly_on()) {
         Some(further) => {
@@ -180,22 +181,24 @@ fn confirm_owners(
             && parts.iter().all(serves)
             && slots.all(|(_, slot)| serves_settled(&core.cluster, *slot))
     });
+    let all = || Slot::all().collect();
     if !answers.contains(&false) {
-        return Some(true);
+        return Some(further.map_or_else(all, |further| further.into_iter().map(|(_, slot)| slot).collect()));
     }
     probe::mark(Mark::ReplicaFollowsMovingSlot);
-    (!core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false)).then_some(false)
+    (!core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false)).then(all)
 }
 
-fn run_on_owners(core: &mut Core, round: &[Part<'_>], stream: &[u8]) -> Option<Failure> {
-    let failures = core.on_cores(&owners(core, round), |core| {
+/// Runs the commands that are not on `serial` slots.
+fn run_on_owners(core: &mut Core, parts: &[Part<'_>], serial: &SlotSet, stream: &[u8]) -> Option<Failure> {
+    let failures = core.on_cores(&owners(core, parts), |core| {
         let (own, mut reply, mut failure) = (Some(core.env.index()), Reply::default(), None);
-        for (piece, range) in round {
+        for (piece, range) in parts {
             for next in piece.indexes(own, range).chunks(REQUESTS) {
                 let commands = || next.iter().map(|index| piece.command(*index, stream));
                 let keys = commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1)));
                 prefetch_keys(&core.cluster, &core.data, keys);
-                for (command, db, words) in commands() {
+                for (command, db, words) in commands().filter(|(command, ..)| !command.is_in(serial)) {
                     let (words, context) = (Words::from_iter(words), imported_context(core, db));
                     let outcome =
                         core.run_data(&mut reply, command.row, &Args::new(&words), command.slot, context);

@@ -6,7 +6,8 @@ use std::ops::Range;
 
 use aof::{Found, Reader};
 use base::{Slot, key_slot};
-use commands::table::{CommandRef, Condition, CrossCore, Run, ServerCommand, Split};
+use cluster::SlotSet;
+use commands::table::{CommandRef, Condition, CrossCore, Group, Lend, Run, ServerCommand, Split};
 use commands::{Args, Error, Origin, Settings};
 use store::DbIndex;
 
@@ -14,6 +15,9 @@ use crate::ingress::follow::run::{describe_failure, resolve_imported};
 use crate::mesh::frame::Words;
 use crate::propagation::batch::is_empty_hdel;
 use crate::route::{self, KeySlots};
+
+/// A command whose result is a whole value counts like so many that move one element.
+const VALUE_WEIGHT: usize = 64;
 
 /// What a core knows when it parses.
 pub(super) struct Router<'a, F> {
@@ -32,6 +36,14 @@ pub(super) struct Command {
     pub(super) slot: Option<Slot>,
     /// Its part of [`Piece::words`].
     words: Range<usize>,
+}
+
+impl Command {
+    /// Whether its slot is among `slots`, or it has no single one.
+    #[inline]
+    pub(super) fn is_in(&self, slots: &SlotSet) -> bool {
+        self.slot.is_none_or(|slot| slots.contains(slot))
+    }
 }
 
 /// A place in a piece.
@@ -59,7 +71,8 @@ pub(super) struct Piece {
     /// The ends of the commands and transactions that use the keys of several slots at once. Those before its first EXEC
     /// may be inside a transaction of an earlier piece, and have `false`.
     pub(super) stops: Vec<(Place, bool)>,
-    needs_stop: bool,
+    /// The weight of those since the last stop.
+    weight: usize,
     /// It has an EXEC.
     pub(super) ends_transaction: bool,
     /// The place before its last MULTI, if no EXEC follows.
@@ -88,7 +101,7 @@ impl Piece {
             words: Vec::with_capacity(3 * expected),
             by_core: vec![Vec::new(); router.cores + 1],
             stops: Vec::new(),
-            needs_stop: false,
+            weight: 0,
             ends_transaction: false,
             open_transaction: None,
             asks_for_ack: false,
@@ -113,7 +126,8 @@ impl Piece {
                 }
                 Err(why) => return Piece { error: Some(why), ..piece },
             }
-            if piece.open_transaction.is_none() && std::mem::take(&mut piece.needs_stop) {
+            if piece.open_transaction.is_none() && piece.weight >= VALUE_WEIGHT {
+                piece.weight = 0;
                 piece.stops.push((piece.end, piece.ends_transaction));
             }
         }
@@ -165,7 +179,11 @@ impl Piece {
             ) => words[1..].chunks(width).for_each(|item| add(Some(key_slot(item[0])), &words[..1], item)),
             _ => {
                 add(None, &[], words);
-                self.needs_stop |= matches!(row.run, Run::Data(_));
+                self.weight += match row.cross_core {
+                    CrossCore::Lend(Lend::Move) if row.group != Group::Generic => 1,
+                    CrossCore::Lend(_) => VALUE_WEIGHT,
+                    _ => 0,
+                };
             }
         }
         Ok(())
