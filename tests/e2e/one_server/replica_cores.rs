@@ -86,3 +86,15 @@ fn commands_on_one_slot_keep_their_order_with_those_on_several() {
     }
     assert_eq!(writer.info("sync_full"), "1");
 }
+
+#[test]
+fn the_notifications_of_one_core_keep_their_order() {
+    let (_master, mut writer, replica) = pair("everysec");
+    expect(&mut replica.client(), "CONFIG SET notify-keyspace-events KA", "+OK");
+    for mut listener in [replica.core(0), replica.client_on(2)] {
+        expect(&mut listener, "SUBSCRIBE __keyspace@0__:b;SUBSCRIBE __keyspace@0__:f", "*[");
+        expect(&mut writer, "MULTI;COPY {a}0 b REPLACE;SET f 1;EXEC", "*[");
+        assert_eq!(next(&mut listener), "*[message, __keyspace@0__:b, copy_to]");
+        assert_eq!(next(&mut listener), "*[message, __keyspace@0__:f, set]");
+    }
+}

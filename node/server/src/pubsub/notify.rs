@@ -90,6 +90,13 @@ pub fn names_fields(env: &Env) -> bool {
     env.config().keyspace.notify_keyspace_events & SUBKEY_CHANNELS != 0
 }
 
+/// Whether a client may get the notifications of this core now.
+pub fn has_event_listeners(core: &Core) -> bool {
+    let has_any =
+        || core.pubsub.has_listeners() || core.shared.directories.iter().any(|it| it.has_ingress_listeners());
+    core.pubsub.wants_events(&core.env) && has_any()
+}
+
 impl PubSub {
     /// Whether events must be recorded: the configuration selects some, and there may be subscribers. Those of the
     /// ingress can appear on another core at any moment.

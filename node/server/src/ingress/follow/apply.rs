@@ -27,6 +27,7 @@ use crate::ingress::queued::is_message;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch::{REQUESTS, prefetch_keys};
+use crate::pubsub;
 use crate::replication::{Ended, is_not_understood};
 use crate::writes::with_expired_keys;
 
@@ -152,8 +153,8 @@ fn further_slots(core: &Core, parts: &[Part<'_>], stream: &[u8]) -> Option<Vec<(
     Some(slots)
 }
 
-/// Holds the cores of a batch, and returns the slots whose commands must run one by one: all, if a command may need any core or a
-/// slot has moved. `None` if a core that is needed takes no writes now.
+/// Holds the cores of a batch, and returns the slots whose commands must run one by one: all, if a command may need any core, a
+/// slot has moved, or a subscriber would notice another order. `None` if a core that is needed takes no writes now.
 fn confirm_owners(
     core: &mut Core,
     parts: &[Part<'_>],
@@ -177,7 +178,10 @@ fn confirm_owners(
             slots.all(|slot| serves_settled(&core.cluster, slot))
         };
         let mut slots = further.iter().flatten().filter(|(owner, _)| Some(*owner) == own);
+        // The notifications of one core must keep their order.
+        let is_observed = further.iter().any(|slots| !slots.is_empty()) && pubsub::has_event_listeners(core);
         takes_writes(core)
+            && !is_observed
             && parts.iter().all(serves)
             && slots.all(|(_, slot)| serves_settled(&core.cluster, *slot))
     });
