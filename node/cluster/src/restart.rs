@@ -255,6 +255,8 @@ impl Cluster {
             // No member has anything better.
             self.propose(Some([self.nodes[replica].id].into()), now);
         }
+        // The process may have ended between saving its set and sending it.
+        self.show_set(replica, self.me);
         let has_no_aof = self.has_in_sync_set() && !self.in_sync.has_loaded_aof;
         // Its flag would be taken for `NO_AOF`.
         let stands_in = std::mem::take(&mut self.role_balance.stands_in);

@@ -155,6 +155,13 @@ impl Cluster {
         self.in_sync.next_question = now + ASK_MS;
     }
 
+    /// Sends `node` the set of the shard of `master`, if it has one.
+    pub(crate) fn show_set(&mut self, node: NodeIndex, master: NodeIndex) {
+        if let Some(set) = self.set_of(master) {
+            self.send_in_sync(&[node], kind::NEWS, &set::news([set], []));
+        }
+    }
+
     /// Sends a message to those of the nodes that understand it.
     fn send_in_sync(&mut self, to: &[NodeIndex], kind: u8, text: &str) {
         let bytes = self.packet(0, Body::Module { module: MODULE, kind, payload: text.as_bytes() });

@@ -7,7 +7,7 @@
 use base::NodeId;
 use base::probe::{self, Mark};
 
-use super::{kind, set};
+use super::set;
 use crate::node::NodeIndex;
 use crate::state::Cluster;
 
@@ -82,7 +82,7 @@ impl Cluster {
     /// Called when a claim has lost against the set of its shard. Either the claimer or this node lacks the newest set.
     pub(crate) fn claim_lost_to_set(&mut self, claimer: NodeIndex) {
         probe::mark(Mark::ClaimLosesToInSyncSet);
-        self.send_in_sync(&[claimer], kind::NEWS, &set::news(self.set_of(claimer), []));
+        self.show_set(claimer, claimer);
         if self.same_shard(claimer, self.me) {
             self.ask_for_newer_set(self.clock);
         }

@@ -152,7 +152,7 @@ impl Cluster {
         if let Some(master) =
             self.nodes[candidate].master.filter(|master| self.is_excluded(candidate, *master))
         {
-            self.send_in_sync(&[candidate], kind::NEWS, &set::news(self.set_of(master), []));
+            self.show_set(candidate, master);
         }
     }
 

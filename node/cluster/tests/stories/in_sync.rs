@@ -316,6 +316,23 @@ fn a_member_that_has_restarted_from_its_aof_takes_over_only_from_a_master_withou
 }
 
 #[test]
+fn a_restarted_master_tells_a_replica_of_an_admission_that_nobody_has_heard() {
+    let mut net = cluster(3, &[]);
+    net.left_behind.insert(3);
+    net.silent.insert(0);
+    keep(&mut net, &[3]);
+    for i in [0, 3] {
+        net.kill(i);
+    }
+    net.silent.clear();
+    net.restart(3);
+    net.with(3, |node, now| node.log_loaded(false, now));
+    restart(&mut net, 0, false);
+    net.advance(10_000);
+    assert!(is_master(&net, 3));
+}
+
+#[test]
 fn the_files_of_any_replica_are_better_than_none() {
     for (members, of_master) in
         [(&[3][..], Stored::Nothing), (&[], Stored::Nothing), (&[3], Stored::Snapshot)]
