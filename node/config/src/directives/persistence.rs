@@ -45,7 +45,7 @@ group! {
     /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     auto_aof_rewrite_percentage: u32 =
         number("auto-aof-rewrite-percentage", 0, INT_MAX, "100");
-    /// Minimum size of the AOF for an automatic rewrite.
+    /// Minimum size of a core's AOF for an automatic rewrite.
     auto_aof_rewrite_min_size: u64 =
         memory("auto-aof-rewrite-min-size", 0, LONG_MAX, "64mb");
     /// Sync a rewritten AOF to disk in steps while it is written, unless it is written with direct I/O.

@@ -55,7 +55,7 @@ pub async fn hang(world: &'static World, step: Step, dice: &mut Dice) -> Option<
 /// Blocks a client of an idle process, whose cores have begun their long sleep.
 pub async fn time_out(world: &'static World, machine: usize, dice: &mut Dice) -> Option<()> {
     let mut worker = Connection::open(world, Node::ingress(machine), 0).await?;
-    // A core that begins or ends a rewrite is not idle: it waits for the disk.
+    // A core that begins a rewrite is not idle: it waits for the disk.
     worker.call("CONFIG SET auto-aof-rewrite-percentage 0").await?;
     while worker.call("INFO persistence").await?.field("aof_rewrite_in_progress") == "1" {
         kernel::sleep(POLL).await;

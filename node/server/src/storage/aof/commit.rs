@@ -165,7 +165,7 @@ fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
         fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
     }
     publish_progress(core);
-    let wanted = wanted_by_round(core, policy);
+    let wanted = wanted_by_round(core, policy).max(core.aof.rewrites.awaited.unwrap_or(0));
     let Some(writer) = core.aof.writer_mut() else { return 0 };
     let is_due = writer.is_sync_due(policy, wanted);
     if is_due {

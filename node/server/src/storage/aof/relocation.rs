@@ -82,8 +82,8 @@ impl Aof {
         self.state == State::On && (!self.folder.is_in(home) || self.has_linked_files())
     }
 
-    /// Whether some files are in another folder, which the operator may be about to remove.
+    /// Whether a start may need files in another folder, which the operator may be about to remove.
     pub(super) fn has_linked_files(&self) -> bool {
-        self.manifest.files().any(|file| self.folder.path(&file.name).is_symlink())
+        !self.former.is_empty() || self.manifest.files().any(|file| self.folder.path(&file.name).is_symlink())
     }
 }

@@ -19,13 +19,11 @@ use runtime::log::{notice, warning};
 use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::process::env::Env;
 use crate::storage::aof::State;
 use crate::storage::aof::barrier::{secure_aofs, secure_siblings};
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::aof::links::Links;
-use crate::storage::aof::writer::Writer;
-use crate::storage::rdb::files::{WriteError, write_and_rename, write_temporary};
+use crate::storage::rdb::files::{write_and_rename, write_temporary};
 use crate::storage::snapshots::{begin_snapshot, begin_snapshot_as};
 use crate::storage::{Aof, temporary_path};
 
@@ -84,17 +82,48 @@ async fn rewrite_in_background(
     temporary: PathBuf,
     incremental_sync: bool,
 ) {
-    let outcome = write_temporary(&core, id, &temporary, incremental_sync).await;
-    if outcome.is_ok() {
-        let is_wanted = |core: &Core| core.aof.is_recording() && core.aof.rewrites.runs(id);
-        let is_safe = secure_aofs(&core, |core| is_wanted(core) && !core.aof.needs_rewrite()).await;
-        if !is_safe && is_wanted(&core.borrow()) {
-            secure_siblings(&core, is_wanted).await;
-        }
-    }
-    let Some(history) = end_rewrite(&mut core.borrow_mut(), id, outcome, &temporary) else { return };
+    let is_installed = write_temporary(&core, id, &temporary, incremental_sync).await.is_ok()
+        && install_base(&core, id, &temporary)
+            .await
+            .inspect_err(|e| {
+                warning!("Error trying to install the rewritten AOF: {}", reason(e));
+                // It may have been renamed already.
+                let _ = fs::remove_file(&temporary);
+            })
+            .is_ok();
+    let Some(history) = end_rewrite(&mut core.borrow_mut(), id, is_installed) else { return };
     core.borrow_mut().update_recording();
     executor::run_on_helper(move || drop(history)).await;
+}
+
+/// Replaces the old files with `temporary`, unless the rewrite is cancelled. The core goes on during the fsyncs.
+async fn install_base(core: &RefCell<Core>, id: SnapshotId, temporary: &Path) -> io::Result<()> {
+    let if_running = || Some(core.borrow_mut()).filter(|core| core.aof.rewrites.runs(id));
+    let Some(drafts) = if_running().map(|mut core| core.aof.draft_manifests()) else { return Ok(()) };
+    for draft in drafts? {
+        executor::File::from_std(draft, 0).sync().await?;
+    }
+    let is_wanted = |core: &Core| core.aof.is_recording() && core.aof.rewrites.runs(id);
+    let is_safe = secure_aofs(core, |core| is_wanted(core) && !core.aof.needs_rewrite()).await;
+    if !is_safe && is_wanted(&core.borrow()) {
+        secure_siblings(core, is_wanted).await;
+    }
+    let (is_routine, folder) = {
+        let Some(mut core) = if_running() else { return Ok(()) };
+        // A power failure must not keep such a base file without the deletion of these keys.
+        if core.data.snapshots().omits_keys(id) {
+            core.aof.flush()?;
+        }
+        (core.aof.is_in_force() && !core.aof.has_linked_files(), core.aof.put_base(temporary)?)
+    };
+    // A new or moving AOF must not be turned off or moved again between these steps.
+    match is_routine {
+        true => executor::File::from_std(folder, 0).sync().await?,
+        false => folder.sync_all()?,
+    }
+    let Some(mut core) = if_running() else { return Ok(()) };
+    let Core { aof, env, .. } = &mut *core;
+    aof.finish_rewrite(env)
 }
 
 /// Turns the AOF on or off after a change of `appendonly`, and moves it after one of `dir`.
@@ -209,16 +238,6 @@ fn due_growth(config: &Config, base_bytes: u64, current_bytes: u64) -> Option<u1
 }
 
 impl Aof {
-    fn install_base(&mut self, env: &Env, format: Format, temporary: &Path) -> bool {
-        let placed = self.finish_rewrite(env, format, temporary);
-        if let Err(e) = &placed {
-            warning!("Error trying to install the rewritten AOF: {}", reason(e));
-            // It may have been renamed already.
-            let _ = fs::remove_file(temporary);
-        }
-        placed.is_ok()
-    }
-
     /// Whether the last rewrite has succeeded; `None` while one is running or scheduled.
     pub fn rewrite_outcome(&self) -> Option<bool> {
         (!self.rewrites.is_running() && !self.rewrites.is_scheduled())
@@ -269,8 +288,9 @@ fn write_first_base(core: &mut Core, format: Format, path: &Path) -> io::Result<
 }
 
 /// Whether a rewrite must begin now. Logs the growth if that is the reason.
-fn is_rewrite_due(core: &Core) -> bool {
-    let aof = &core.aof;
+fn is_rewrite_due(core: &mut Core) -> bool {
+    let aof = &mut core.aof;
+    let awaited = aof.rewrites.awaited.take();
     if !aof.rewrites.may_begin(aof.is_rewrite_urgent())
         || core.saves.is_running()
         || core.data.may_get_slots_back()
@@ -282,8 +302,13 @@ fn is_rewrite_due(core: &Core) -> bool {
     }
     let growth = due_growth(core.env.config(), aof.base_bytes(), aof.current_bytes());
     // Annotations alone are no reason: a rewrite would only add more.
-    let is_used = aof.state() == State::On && !aof.writer().is_some_and(Writer::is_unused);
-    let Some(growth) = growth.filter(|_| is_used) else { return false };
+    let writer = aof.writer().filter(|writer| aof.state() == State::On && !writer.is_unused());
+    let Some((growth, writer)) = growth.zip(writer) else { return false };
+    let position = awaited.unwrap_or(writer.written());
+    if writer.synced() < position {
+        aof.rewrites.awaited = Some(position);
+        return false;
+    }
     notice!("Starting automatic rewriting of AOF on {growth}% growth");
     true
 }
@@ -304,7 +329,7 @@ fn begin_rewrite_files(core: &mut Core) -> Result<(SnapshotId, PathBuf), Error> 
     Ok((id, temporary))
 }
 
-fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
+pub(super) fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     let functions = core.scripting.library_codes().cloned().collect();
     // The snapshot may end early only if a FLUSHALL during the rewrite gets into an incremental file.
     let on_flush = if core.aof.state() == State::Off { OnFlush::Cancel } else { OnFlush::Truncate };
@@ -328,23 +353,12 @@ fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     }
 }
 
-/// Ends the rewrite whose snapshot is `id` and was written to `temporary`, or failed. Returns the deleted files;
-/// `None` if the rewrite was cancelled. Another one may be in progress then.
-fn end_rewrite(
-    core: &mut Core,
-    id: SnapshotId,
-    outcome: Result<(), WriteError>,
-    temporary: &Path,
-) -> Option<Vec<std::fs::File>> {
-    let omits_keys = core.data.snapshots().omits_keys(id);
+/// Ends the rewrite whose snapshot is `id`. Returns the deleted files; `None` if the rewrite was cancelled. Another one may
+/// be in progress then.
+fn end_rewrite(core: &mut Core, id: SnapshotId, is_installed: bool) -> Option<Vec<fs::File>> {
     core.data.end_snapshot(id);
-    let format = core.aof.rewrites.finish(id)?;
-    let mut history = Vec::new();
-    // A power failure must not keep such a base file without the deletion of these keys.
-    if outcome.is_ok()
-        && (!omits_keys || core.aof.flush().is_ok())
-        && core.aof.install_base(&core.env, format, temporary)
-    {
+    let mut history = core.aof.rewrites.runs(id).then(Vec::new)?;
+    if is_installed {
         core.aof.rewrites.note_success();
         notice!("Background AOF rewrite finished successfully");
         if !core.env.config().persistence.aof_disable_auto_gc {
@@ -355,6 +369,7 @@ fn end_rewrite(
         warning!("Background AOF rewrite terminated with error");
         core.aof.note_failed_rewrite();
     }
+    core.aof.rewrites.finish();
     core.aof.schedule_missing_base(&core.env.folder());
     Some(history)
 }

@@ -20,8 +20,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
-use ::aof::Format;
+use ::aof::{Format, Manifest};
 use base::NodeId;
+use config::durable::Replacement;
 use runtime::log::{notice, warning};
 
 use crate::keyspace::snapshots::SnapshotId;
@@ -64,6 +65,8 @@ pub struct Rewrites {
     scheduled: bool,
     /// When the last rewrite failed, and for how long no automatic one begins after that.
     delay: Option<(Instant, Duration)>,
+    /// An automatic rewrite waits until the ring has synced this position, so that little is left for the blocking fsync.
+    pub(super) awaited: Option<u64>,
 }
 
 /// A rewrite in progress.
@@ -73,6 +76,8 @@ struct Running {
     started: Instant,
     /// Path of the base file while it is being written.
     temporary: PathBuf,
+    /// The manifests that will end it, in temporary files.
+    drafts: Vec<(Manifest, Replacement)>,
 }
 
 impl Default for Rewrites {
@@ -82,6 +87,7 @@ impl Default for Rewrites {
             running: None,
             scheduled: false,
             delay: None,
+            awaited: None,
         }
     }
 }
@@ -138,14 +144,12 @@ impl Rewrites {
 
     /// Notes that a rewrite begins. Snapshot `id` is written to `temporary`.
     pub fn begin(&mut self, id: SnapshotId, format: Format, temporary: PathBuf) {
-        self.running = Some(Running { id, format, started: Instant::now(), temporary });
+        self.running = Some(Running { id, format, started: Instant::now(), temporary, drafts: Vec::new() });
     }
 
-    /// Ends the rewrite of snapshot `id`. Returns the format of its base file; `None` if the rewrite was cancelled.
-    pub fn finish(&mut self, id: SnapshotId) -> Option<Format> {
-        let running = self.running.take_if(|running| running.id == id)?;
-        self.results.last_took_s = Some(running.started.elapsed().as_secs());
-        Some(running.format)
+    /// Ends the rewrite in progress.
+    pub fn finish(&mut self) {
+        self.results.last_took_s = self.running.take().map(|running| running.started.elapsed().as_secs());
     }
 
     /// Cancels the rewrite in progress. Returns its snapshot and temporary file.
@@ -206,7 +210,9 @@ impl Aof {
         if let Some(links) = self.links.as_ref().filter(|_| self.state != State::On) {
             links.replacement().join(env.index().into(), self.state == State::Off, &all_files(env))?;
         }
-        self.folder.create()?;
+        if self.state != State::On || !self.folder.has_manifest() {
+            self.folder.create()?;
+        }
         if self.state != State::On {
             // An AOF that was turned off, or a rewrite that failed, may have left files here: they become history.
             self.manifest = self.folder.load_manifest().map_err(io::Error::other)?;
@@ -262,28 +268,49 @@ impl Aof {
         Ok(())
     }
 
+    /// Writes the manifests for [`Aof::put_base`] and [`Aof::clear_history`]. Returns their files, which must be synced first.
+    pub(super) fn draft_manifests(&mut self) -> io::Result<Vec<fs::File>> {
+        let Some(running) = &mut self.rewrites.running else { return Ok(Vec::new()) };
+        let mut next = self.manifest.clone();
+        next.begin_base(self.folder.prefix(), running.format);
+        next.retire_incremental(usize::from(self.state == State::On));
+        if self.state == State::WaitingForBase {
+            next.begin_incremental(self.folder.prefix());
+        }
+        let mut last = next.clone();
+        last.clear_history();
+        for manifest in [last, next] {
+            let file = Replacement::write(&self.folder.manifest_path(), &manifest.to_text())?;
+            running.drafts.push((manifest, file));
+        }
+        running.drafts.iter().map(|(_, draft)| draft.file().try_clone()).collect()
+    }
+
+    fn next_draft(&mut self) -> (Manifest, Replacement) {
+        self.rewrites.running.as_mut().and_then(|running| running.drafts.pop()).expect("there are two")
+    }
+
     /// Puts the complete base file in its place: renames it, and removes older files from the manifest's active ones.
-    pub(super) fn finish_rewrite(&mut self, env: &Env, format: Format, temporary: &Path) -> io::Result<()> {
-        let prefix = self.folder.prefix().to_owned();
-        let mut manifest = self.manifest.clone();
-        let base = manifest.begin_base(&prefix, format).to_owned();
+    /// Returns the folder, which must be synced before [`Aof::finish_rewrite`].
+    pub(super) fn put_base(&mut self, temporary: &Path) -> io::Result<fs::File> {
+        let ((manifest, draft), bytes) = (self.next_draft(), fs::metadata(temporary)?.len());
         // Slots may move after a rewrite with the AOF off. A single core shows that it has not lost its first manifest.
         if self.state == if self.links.is_some() { State::Off } else { State::WaitingForBase } {
             self.folder.mark_next_outdated();
         }
-        fs::rename(temporary, self.folder.path(&base))?;
-        if self.state == State::WaitingForBase {
-            manifest.retire_incremental(0);
-            let name = manifest.begin_incremental(&prefix).to_owned();
-            fs::rename(self.folder.temporary_incremental(), self.folder.path(&name))?;
-        } else {
-            manifest.retire_incremental(usize::from(self.state == State::On));
+        let incremental = (self.state == State::WaitingForBase).then(|| self.folder.temporary_incremental());
+        for (from, to) in [temporary].into_iter().chain(incremental.as_deref()).zip(manifest.files()) {
+            fs::rename(from, self.folder.path(&to.name))?;
         }
-        // The renames stay after an error: if only the last fsync has failed, the manifest names the files already.
-        self.folder.save_manifest(&manifest)?;
+        let folder = draft.put()?;
         self.manifest = manifest;
+        self.set_base_bytes(bytes);
+        Ok(folder)
+    }
+
+    /// Notes that a start would load the new base file.
+    pub(super) fn finish_rewrite(&mut self, env: &Env) -> io::Result<()> {
         self.former.clear();
-        self.set_base_bytes(fs::metadata(self.folder.path(&base))?.len());
         if let Some(links) = &self.links {
             links.replacement().complete(env.index().into(), &all_files(env))?;
         }
@@ -319,9 +346,9 @@ impl Aof {
                 warning!("Failed to remove {}: {e}", path.display());
             }
         }
-        let mut manifest = self.manifest.clone();
-        manifest.clear_history();
-        if !self.manifest.history().is_empty() && self.folder.save_manifest(&manifest).is_ok() {
+        // Either manifest will do after a power failure.
+        let (manifest, draft) = self.next_draft();
+        if draft.rename().is_ok() {
             self.manifest = manifest;
         }
         open
@@ -333,20 +360,27 @@ mod tests {
     use super::*;
     use crate::core::Core;
     use crate::core::testing::TestFolder;
+    use crate::storage::aof::rewrite::begin_base;
 
     #[test]
     fn old_files_are_deleted_before_the_manifest_forgets_them() {
-        let (home, aof) = (TestFolder::new(), &mut Core::for_test().aof);
+        let (home, core) = (TestFolder::new(), &mut Core::for_test());
+        let (id, aof) = (begin_base(core, Format::Rdb), &mut core.aof);
         aof.folder = aof.folder.in_home(&home.0);
         let old = aof.folder.path(aof.manifest.begin_incremental("old"));
         aof.manifest.retire_all();
-        let obstacle = aof.folder.path("appendonly.aof.manifest");
+        let obstacle = aof.folder.manifest_path();
         fs::create_dir_all(&obstacle).and(fs::write(&old, "")).unwrap();
-        aof.clear_history();
-        assert_eq!((old.exists(), aof.manifest.history().len()), (false, 1));
+        let mut history_after_clearing = || {
+            aof.rewrites.begin(id, Format::Rdb, PathBuf::new());
+            aof.draft_manifests().unwrap();
+            aof.next_draft();
+            aof.clear_history();
+            aof.manifest.history().len()
+        };
+        assert_eq!((history_after_clearing(), old.exists()), (1, false));
         fs::remove_dir(obstacle).unwrap();
-        aof.clear_history();
-        assert!(aof.manifest.history().is_empty());
+        assert_eq!(history_after_clearing(), 0);
     }
 
     #[test]
