@@ -323,8 +323,8 @@ marks! {
     ReplicaSplitsRead,
     /// Cores copy their keys of a snapshot that a sibling is reading.
     SnapshotIsSpreadOverCores,
-    /// A process that follows a master looks for the owner of each key, because a slot has moved.
-    ReplicaFollowsMovingSlot,
+    /// A process that follows a master runs one command at a time, because a slot has moved or a subscriber listens.
+    ReplicaRunsBatchSerially,
     /// A start continues the stream of the process from the offset in its AOFs.
     StartFindsStreamOffset,
     /// It cannot, because an AOF is ahead of the others or behind them.

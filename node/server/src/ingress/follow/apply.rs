@@ -189,7 +189,7 @@ fn confirm_owners(
     if !answers.contains(&false) {
         return Some(further.map_or_else(all, |further| further.into_iter().map(|(_, slot)| slot).collect()));
     }
-    probe::mark(Mark::ReplicaFollowsMovingSlot);
+    probe::mark(Mark::ReplicaRunsBatchSerially);
     (!core.on_cores(&core.all_cores(), |core| takes_writes(core)).contains(&false)).then(all)
 }
 

@@ -13,43 +13,40 @@ use crate::replication::process::is_whole;
 use crate::storage::{StagedLoad, StagedPart};
 use crate::{migration, storage};
 
-pub(super) fn not_whole() -> Ended {
-    Ended::Broken("the cores of this process are not the masters of all slots".to_owned())
-}
+pub(super) const NOT_WHOLE: &str = "the cores of this process are not the masters of all slots";
 
 /// Within a cross-core transaction: installs a complete snapshot, and begins new AOFs. Returns `None` if a core takes no writes now.
 pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
-    Some(slots_for(core, staged)?.and_then(|slots| {
-        storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)).map_err(Ended::Unusable)
+    Some(slots_of_cores(core)?.map_err(Ended::Broken).and_then(|slots| {
+        check_databases(core, staged)
+            .and_then(|()| storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)))
+            .map_err(Ended::Unusable)
     }))
 }
 
 /// The same for an import, which stores the keys when it ends.
 pub fn install_unlogged(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), String>> {
-    match slots_for(core, staged)? {
-        Ok(slots) => Some(replace_keys(core, staged, &slots)),
-        Err(Ended::Broken(why) | Ended::Unusable(why)) => Some(Err(why)),
-        Err(Ended::Replaced | Ended::NoTurn) => None,
-    }
+    let slots = slots_of_cores(core)?;
+    Some(check_databases(core, staged).and(slots).and_then(|slots| replace_keys(core, staged, &slots)))
 }
 
-/// The slots of each core, if they can take the snapshot.
-fn slots_for(core: &mut Core, staged: &StagedLoad) -> Option<Result<Vec<SlotSet>, Ended>> {
+fn check_databases(core: &Core, staged: &StagedLoad) -> Result<(), String> {
+    let db = staged.last_database();
+    let known = core.data.settings().database(Origin::Ingress, i64::from(db));
+    known.map(drop).map_err(|_| format!("it has keys in database {db}; see the directive databases"))
+}
+
+/// The slots of each core, if they can take a snapshot.
+fn slots_of_cores(core: &mut Core) -> Option<Result<Vec<SlotSet>, String>> {
     let cores = core.all_cores();
     migration::collect_moving_slots(core, &cores);
     if core.on_cores(&cores, |core| takes_writes(core)).contains(&false) {
         return None;
     }
-    let db = staged.last_database();
-    if core.data.settings().database(Origin::Ingress, i64::from(db)).is_err() {
-        return Some(Err(Ended::Unusable(format!(
-            "it has keys in database {db}; see the directive databases"
-        ))));
-    }
     let slots = core.on_cores(&cores, |core| Parcel::new(|| core.cluster.myself().slots.clone()));
     let slots = Vec::from_iter(slots.into_iter().map(Parcel::open));
     if !is_whole(&core.cluster) || slots.iter().map(|slots| slots.len()).sum::<usize>() != base::SLOT_COUNT {
-        return Some(Err(not_whole()));
+        return Some(Err(NOT_WHOLE.to_owned()));
     }
     Some(Ok(slots))
 }

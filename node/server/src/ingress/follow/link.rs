@@ -14,7 +14,7 @@ use crate::core::message::Message;
 use crate::ingress::follow::apply::{apply, parse};
 use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
-use crate::ingress::follow::install::{install, not_whole};
+use crate::ingress::follow::install::{NOT_WHOLE, install};
 use crate::ingress::follow::{shared, with_cores};
 use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command};
@@ -62,7 +62,7 @@ async fn await_master(task: &LinkTask<'_>) -> Result<(), Ended> {
 async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     let core = task.core();
     if !is_whole(&core.borrow().cluster) {
-        return Err(not_whole());
+        return Err(Ended::Broken(NOT_WHOLE.to_owned()));
     }
     let (tls, cores) = (core.borrow().tls.to_master(), core.borrow().env.process().core_count());
     await_master(task).await?;
