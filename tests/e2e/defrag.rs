@@ -1,6 +1,6 @@
 //! Resident memory follows the data.
 
-use kit::{Client, Process, Value, free_ports, ringmaster, wait_until};
+use kit::{Client, Process, Value, free_ports, memory_of, ringmaster, wait_until};
 
 const MIB: u64 = 1 << 20;
 
@@ -66,14 +66,30 @@ fn sparse_pages_are_returned_beside_a_save_and_no_value_changes() {
 fn freed_memory_is_returned_also_without_defragmentation() {
     let (server, mut client) = server(&["--activedefrag", "no", "--save", ""]);
     // Not by INFO, because the allocator returns some memory by itself while it is being used.
-    let resident = || {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
-        let kilobytes = status.split("VmRSS:").nth(1).and_then(|rest| rest.split_whitespace().next());
-        kilobytes.unwrap().parse::<u64>().unwrap() * 1024
-    };
+    let resident = || memory_of(server.pid(), "VmRSS");
     let (empty, value) = (resident(), "v".repeat(20_000));
     client.lines((0..5000).map(|n| format!("SET {n} {value}")));
     assert!(resident() > empty + 90 * MIB);
     assert_eq!(client.line("FLUSHALL ASYNC"), Value::ok());
     wait_until("the memory is back", || resident() < empty + 30 * MIB);
+}
+
+#[test]
+fn slots_from_a_sibling_are_compacted_without_a_second_copy() {
+    let (server, mut client) = server(&["--activedefrag", "no", "--save", ""]);
+    let (empty, value) = (waste(&mut client), "v".repeat(1000));
+    // In the slot 3300 of the first core.
+    client.lines((0..100_000).map(|n| format!("SET {{b}}{n} {value}")));
+    let [mut source, mut target] = [0, 1].map(|core| Client::connect_when_ok(server.port + core));
+    let order =
+        format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", target.line("CLUSTER MYID").text());
+    assert_eq!(source.line(&order), Value::ok());
+    wait_until("the slot has moved", || target.line("EXISTS {b}0") == Value::Integer(1));
+    client.lines((0..100_000).step_by(4).map(|n| format!("DEL {{b}}{n}")));
+    let peak = memory_of(server.pid(), "VmHWM");
+    assert!(waste(&mut client) > empty + 20 * MIB);
+    assert_eq!(client.line("CONFIG SET activedefrag yes active-defrag-cycle-min 25"), Value::ok());
+    wait_until("the memory is back", || waste(&mut client) < empty + 10 * MIB);
+    let growth = memory_of(server.pid(), "VmHWM") - peak;
+    assert!(growth < 30 * MIB, "{growth} bytes");
 }

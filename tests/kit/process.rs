@@ -333,6 +333,14 @@ pub fn run(program: &str, args: &[&str]) -> Output {
     Command::new(program).args(args).output().unwrap_or_else(|e| panic!("{program} does not run: {e}"))
 }
 
+/// A figure of the process `pid` such as `VmRSS`, in bytes.
+pub fn memory_of(pid: u32, field: &str) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("the process runs");
+    let kilobytes =
+        status.split(field).nth(1).and_then(|rest| rest.split_whitespace().nth(1)?.parse::<u64>().ok());
+    kilobytes.expect("Linux has this field") * 1024
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::SystemTime;

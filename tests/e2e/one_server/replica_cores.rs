@@ -54,11 +54,7 @@ fn the_results_of_many_commands_on_several_cores_are_not_logged_at_once() {
     let (_master, mut writer, replica) = pair("everysec");
     expect(&mut replica.client(), "CONFIG SET auto-aof-rewrite-percentage 0", "+OK");
     expect(&mut writer, "SETRANGE a 300000 x;WAIT 1 0", ":1");
-    let peak_kb = || {
-        let status =
-            std::fs::read_to_string(format!("/proc/{}/status", replica.client().info("process_id"))).unwrap();
-        status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap().parse::<u64>().unwrap()
-    };
+    let peak_kb = || kit::memory_of(replica.client().info_number("process_id"), "VmHWM") / 1024;
     let before = peak_kb();
     expect(&mut writer, &format!("{}WAIT 1 0", "RENAME a b;RENAME b a;".repeat(300)), ":1");
     assert!(peak_kb() < before + 60_000, "from {before} kB to {}", peak_kb());

@@ -72,12 +72,21 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
     let mut evacuation = Evacuation::default();
     in_slices(core, |_| evacuation.choose_some()).await?;
     let mut mover = if probe::limit(0, 1) == 0 { Mover::new(allocator::is_sparse) } else { Mover::of_all() };
+    loop {
+        pass(core, &mut mover).await?;
+        if !mover.end_pass() {
+            return Some(());
+        }
+    }
+}
+
+async fn pass(core: &RefCell<Core>, mover: &mut Mover) -> Option<()> {
     let databases = core.borrow_mut().data.keys().in_use();
     for db in databases {
         let mut walk = DefragWalk::default();
         let step = |Core { telemetry, data, .. }: &mut Core| {
             let keys = data.keys_mut().of_mut(db);
-            let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, &mut mover));
+            let has_more = keys.is_some_and(|keys| keys.defragment(&mut walk, mover));
             if mover.hits > 0 {
                 probe::mark(Mark::DefragMovesBlock);
             }

@@ -1,7 +1,7 @@
 //! Spreads the keys of a snapshot of the whole process over the cores, while one core reads it.
 //!
 //! Each core copies its keys into its own memory. In that of the reading core, they would be on one NUMA node, and their
-//! owners could not reuse their space. Defragmentation would then copy them all, and need memory for both copies.
+//! owners could not reuse their space.
 //!
 //! All of it counts as memory of the reading core until it is installed, so a load that fails is simply dropped there.
 

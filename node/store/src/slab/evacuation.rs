@@ -12,9 +12,6 @@ use super::page::PageRef;
 /// Number of pages that are compared at once. Each costs a cache miss.
 const BATCH: usize = 64;
 
-/// A page is left alone if more than so many of every 16 blocks are in use: moving them would gain too little.
-const FULL_SIXTEENTHS: usize = 14;
-
 /// The choice of pages, which is made and undone in small steps. A thread has one at a time.
 #[derive(Default)]
 pub struct Evacuation {
@@ -42,7 +39,7 @@ impl Evacuation {
         for page in &pages {
             // Its own gaps are lost, and its blocks fill others.
             let capacity = page.capacity();
-            if self.room < capacity || page.used() * 16 > capacity * FULL_SIXTEENTHS {
+            if self.room < capacity || !page.is_sparse() {
                 break;
             }
             self.room -= capacity;

@@ -8,7 +8,7 @@ use base::shared::Shared;
 use bytes::Bytes;
 
 use super::class::Class;
-use super::page::PageRef;
+use super::page::{PAGE_BYTES, PageRef};
 use super::{heap, uses_malloc};
 
 /// Larger blocks stay: a copy would delay clients, and the allocator has few of them in a page.
@@ -16,6 +16,13 @@ const MOVED_MAX: usize = 256 << 10;
 
 /// See [`Mover::wants_index`].
 const REBUILT_MAX: usize = 256;
+
+/// The number of passes in which the pages of other threads are emptied. A page is free only at the end of its pass, and
+/// until then its blocks take memory twice.
+const PASSES: usize = 8;
+
+/// So many bytes of these pages are not worth another pass.
+const AT_ONCE_BYTES: usize = 256 << 10;
 
 /// Whether the global allocator has the block with this address in a sparse page.
 ///
@@ -33,6 +40,9 @@ pub struct Mover {
     pub misses: u64,
     /// If every block is to be moved: the addresses of those that were too large.
     large: Vec<Range<usize>>,
+    pass: usize,
+    /// The bytes that this pass has met in the pages of later ones.
+    early_bytes: usize,
 }
 
 impl Mover {
@@ -43,7 +53,7 @@ impl Mover {
 
     /// A mover that wants every block moved.
     pub fn of_all() -> Mover {
-        Mover { is_sparse: None, hits: 0, misses: 0, large: Vec::new() }
+        Mover { is_sparse: None, hits: 0, misses: 0, large: Vec::new(), pass: 0, early_bytes: 0 }
     }
 
     /// The addresses of the blocks that [`Mover::of_all`] has left alone since the last call, because of their size.
@@ -51,8 +61,13 @@ impl Mover {
         mem::take(&mut self.large)
     }
 
-    /// Whether to move a block of the slab. One in the heap of another thread is always moved: it has come with its slot,
-    /// and that thread cannot empty its page.
+    /// Ends a pass over all blocks. Returns whether another is needed.
+    pub fn end_pass(&mut self) -> bool {
+        self.pass += 1;
+        mem::take(&mut self.early_bytes) > AT_ONCE_BYTES
+    }
+
+    /// Whether to move a block of the slab.
     ///
     /// # Safety
     /// `block` is live, and came from [`super::alloc`] or [`super::alloc_lines`] with this size.
@@ -64,7 +79,21 @@ impl Mover {
         // SAFETY: the caller guarantees a live block, and one of this size is in a page.
         let page = unsafe { PageRef::of_block(block) };
         let is_own = heap::own().is_some_and(|heap| ptr::eq(heap, page.owner()));
-        self.count(!is_own || page.is_evacuated.get())
+        let is_moved = if is_own { page.is_evacuated.get() } else { self.wants_foreign(page, size) };
+        self.count(is_moved)
+    }
+
+    /// The same for one that has come with its slot from another thread, which cannot empty the `page` by itself.
+    fn wants_foreign(&mut self, page: PageRef, size: usize) -> bool {
+        if !page.is_sparse() {
+            return false;
+        }
+        // By the address, so that all threads with blocks in a page leave it at about the same time.
+        if page.as_ptr().addr() / PAGE_BYTES % PASSES <= self.pass {
+            return true;
+        }
+        self.early_bytes += size;
+        self.early_bytes <= AT_ONCE_BYTES
     }
 
     /// # Safety

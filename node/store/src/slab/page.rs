@@ -7,11 +7,11 @@
 //! +--------+-------+-------+-------+-----
 //! ```
 //! The owner's fields are `Cell`s: only the thread that owns the heap accesses them. Other threads access
-//! only the two atomics, `owner` (which never changes) and the blocks they hold.
+//! only the atomics, the fields that never change, and the blocks they hold.
 
 use std::cell::Cell;
 use std::ptr::{self, NonNull};
-use std::sync::atomic::{AtomicPtr, Ordering};
+use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 
 use super::class::Class;
 use super::heap::Heap;
@@ -35,8 +35,8 @@ pub(super) struct Page {
     pub(super) listed: Cell<bool>,
     /// Whether that is the list of pages to be emptied, from which nothing is allocated.
     pub(super) is_evacuated: Cell<bool>,
-    /// Number of blocks in use, including those on the remote list.
-    used: Cell<u32>,
+    /// Number of blocks in use, including those on the remote list. Only the owner writes it.
+    used: AtomicU32,
     /// Offset of the first block that has never been used.
     bump: Cell<u32>,
     size: u32,
@@ -78,7 +78,7 @@ impl PageRef {
             class,
             listed: Cell::new(false),
             is_evacuated: Cell::new(false),
-            used: Cell::new(0),
+            used: AtomicU32::new(0),
             bump: Cell::new(HEADER as u32),
             size: class.size() as u32,
             free: Cell::new(ptr::null_mut()),
@@ -132,7 +132,7 @@ impl PageRef {
                 unsafe { self.0.cast::<u8>().add(bump as usize) }
             }
         };
-        self.used.set(self.used.get() + 1);
+        self.set_used(self.used() + 1);
         Some(block)
     }
 
@@ -146,7 +146,7 @@ impl PageRef {
         // SAFETY: the block is free. It has at least 8 bytes for the link and is aligned to 8.
         unsafe { block.write(Block { next: self.free.get() }) };
         self.free.set(block.as_ptr());
-        self.used.set(self.used.get() - 1);
+        self.set_used(self.used() - 1);
     }
 
     /// Frees a block from a thread that is not the owner.
@@ -220,8 +220,19 @@ impl Page {
     }
 
     /// Number of blocks in use.
+    #[inline]
     pub(super) fn used(&self) -> usize {
-        self.used.get() as usize
+        self.used.load(Ordering::Relaxed) as usize
+    }
+
+    #[inline]
+    fn set_used(&self, used: usize) {
+        self.used.store(used as u32, Ordering::Relaxed);
+    }
+
+    /// Whether enough blocks are free that moving the others gains something.
+    pub(super) fn is_sparse(&self) -> bool {
+        self.used() * 8 <= self.capacity() * 7
     }
 
     /// Number of blocks that fit.
@@ -231,6 +242,6 @@ impl Page {
 
     #[inline]
     pub(super) fn is_unused(&self) -> bool {
-        self.used.get() == 0
+        self.used() == 0
     }
 }

@@ -244,7 +244,16 @@ fn blocks_come_and_go_during_an_evacuation() {
 }
 
 #[test]
-fn a_block_from_the_heap_of_another_thread_is_moved() {
+fn the_full_pages_of_another_thread_are_left_alone() {
+    settled_page_bytes();
+    let fill = || Vec::from_iter((0..50_000).map(|_| Filled::new(200, 1)));
+    let mut held = thread::spawn(fill).join().unwrap();
+    assert!(defragment(&mut held, |_| ()) < 5000);
+    held.into_iter().for_each(Filled::free);
+}
+
+#[test]
+fn a_block_in_a_sparse_page_of_another_thread_is_moved() {
     settled_page_bytes();
     let mut held = thread::spawn(|| vec![Filled::new(48, 1)]).join().unwrap();
     assert_eq!(defragment(&mut held, |_| ()), u64::from(!uses_malloc()));
