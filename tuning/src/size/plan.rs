@@ -13,6 +13,8 @@ use crate::units::bytes;
 /// Maximum additional memory for a snapshot, as a share of `maxmemory`. While it is written, old versions of changed
 /// values are kept; there is no fork.
 const SNAPSHOT: f64 = 0.05;
+/// The file buffers of a core that writes a snapshot. With little data for each core, they exceed [`SNAPSHOT`].
+const SNAPSHOT_CORE_BYTES: u64 = 8 << 20;
 /// Memory that is free and not yet returned while the data changes, as a share of `maxmemory`; see `memory.md`.
 const FRAGMENTATION: f64 = 0.3;
 /// Memory for the system and its page cache: this share of the rest, but at least [`SYSTEM_MIN`].
@@ -148,8 +150,14 @@ pub fn plan(constants: &Constants, demand: &DataSpec) -> Plan {
         ),
         bytes(process),
     );
-    let snapshot = (maxmemory as f64 * SNAPSHOT) as u64;
-    lines.add("snapshot", format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0), bytes(snapshot));
+    let (snapshot, how) = std::cmp::max(
+        ((maxmemory as f64 * SNAPSHOT) as u64, format!("{} x {:.0} %", bytes(maxmemory), SNAPSHOT * 100.0)),
+        (
+            demand.cores * SNAPSHOT_CORE_BYTES,
+            format!("{} cores x {}", demand.cores, bytes(SNAPSHOT_CORE_BYTES)),
+        ),
+    );
+    lines.add("snapshot", how, bytes(snapshot));
     let fragmentation = (maxmemory as f64 * FRAGMENTATION) as u64;
     lines.add(
         "fragmentation",
@@ -271,6 +279,12 @@ mod tests {
             backlog: 10 << 20,
             growth: 20,
         };
+        let small =
+            plan(&constants, &DataSpec { sorts: Vec::new(), clients: 1, backlog: 0, ..demand.clone() });
+        assert!(
+            small.resident_bytes > small.maxmemory_bytes + (128 << 20),
+            "the buffers of a snapshot: {small:?}"
+        );
         let plan = plan(&constants, &demand);
         let payload = 324 * 100_000_000 * 2 / 3;
         assert!(plan.data_bytes > payload && plan.data_bytes < payload * 3 / 2, "{plan:?}");
