@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 use std::process::Command;
+use std::sync::Mutex;
+use std::thread;
 
 const SIM: &str = env!("CARGO_BIN_EXE_sim");
 
@@ -66,9 +68,14 @@ fn scenarios_pass_and_reach_their_marks() {
     let folder = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/scenarios")).expect("it exists");
     let files: BTreeSet<_> = folder.map(|entry| entry.expect("it is readable").path()).collect();
     assert!(!files.is_empty());
-    for file in files {
-        print!("{}", output(Command::new(SIM).args(["server", "--scenario"]).arg(file)));
-    }
+    let files = Mutex::new(files);
+    let next = || files.lock().expect("no thread panics with it").pop_first();
+    let run = || {
+        while let Some(file) = next() {
+            print!("{}", output(Command::new(SIM).args(["server", "--scenario"]).arg(file)));
+        }
+    };
+    thread::scope(|scope| runtime::cpus::allowed().iter().for_each(|_| drop(scope.spawn(run))));
 }
 
 #[test]
