@@ -58,7 +58,12 @@ fn add(set: &DataSet, key: u64, elements: std::ops::Range<u64>) -> Vec<Vec<u8>> 
     for element in elements {
         match set.kind {
             Kind::String => words.push(text(key, set.element)),
-            Kind::Set | Kind::List => words.push(text(element, set.element)),
+            Kind::Set => words.push(text(element, set.element)),
+            // The server compresses long lists if it can.
+            Kind::List => {
+                let mut random = base::Random::new(element);
+                words.push((0..set.element).map(|_| random.below(256) as u8).collect());
+            }
             Kind::Hash => {
                 // The names differ from key to key, so that the server cannot share them.
                 words.push(text(key + element, set.element / 2));

@@ -1,4 +1,4 @@
-//! Compares predicted sizes with the memory usage of a real server, for five data sets that were not measured before.
+//! Compares predicted sizes with the memory usage of a real server, for data sets that were not measured before.
 
 use std::path::PathBuf;
 
@@ -62,12 +62,17 @@ fn large_strings() {
 
 #[test]
 fn hashes_small_and_large() {
-    holds(2, &[set(Kind::Hash, 50_000, 20, 12, 41), set(Kind::Hash, 40, 21, 2000, 55)]);
+    holds(2, &[set(Kind::Hash, 120_000, 20, 12, 41), set(Kind::Hash, 96, 21, 2000, 55)]);
 }
 
 #[test]
 fn sorted_sets_small_and_large() {
     holds(3, &[set(Kind::Zset, 15_000, 18, 50, 20), set(Kind::Zset, 60, 19, 1500, 33)]);
+}
+
+#[test]
+fn long_lists() {
+    holds(5, &[set(Kind::List, 50, 18, 1100, 900)]);
 }
 
 #[test]
