@@ -11,7 +11,7 @@ use std::cmp::Ordering;
 use resp::parse_double;
 use store::types::list::Side;
 use store::types::listpack::Item;
-use store::types::{Hash, List, Set, Zset};
+use store::types::{Hash, List};
 use store::{EntryRef, Value, ValueRef};
 
 use crate::args::Args;
@@ -87,9 +87,12 @@ struct Options<'a> {
 }
 
 impl<'a> Options<'a> {
-    fn parse(ctx: &Ctx<'_>, args: &'a Args<'_>, may_store: bool) -> Result<Options<'a>, Error> {
-        let reads_every_key = ctx.reads_every_key;
-        let leaves_slot = |pattern| ctx.origin == Origin::Node && pattern_slot(pattern) != ctx.db.keys.slot;
+    /// Without a `ctx`, any pattern is allowed.
+    fn parse(ctx: Option<&Ctx<'_>>, args: &'a Args<'_>, may_store: bool) -> Result<Options<'a>, Error> {
+        let reads_every_key = ctx.is_none_or(|ctx| ctx.reads_every_key);
+        let leaves_slot = |pattern| {
+            ctx.is_some_and(|ctx| ctx.origin == Origin::Node && pattern_slot(pattern) != ctx.db.keys.slot)
+        };
         let mut options = Options {
             is_descending: false,
             is_alpha: false,
@@ -97,7 +100,7 @@ impl<'a> Options<'a> {
             by: None,
             get: Vec::new(),
             store: None,
-            is_nested: !ctx.may_block,
+            is_nested: ctx.is_some_and(|ctx| !ctx.may_block),
         };
         let mut at = 2;
         while at < args.len() {
@@ -161,13 +164,11 @@ impl<'a> Options<'a> {
 
 /// The keys that BY and GET may read when SORT runs with `args` on `entry`.
 pub fn keys_of_patterns(args: &Args<'_>, entry: EntryRef<'_>) -> Vec<Vec<u8>> {
-    let mut keys = Vec::new();
-    for at in (3..args.len()).filter(|at| args.is(at - 1, "by") || args.is(at - 1, "get")) {
-        if let Pattern::Key { prefix, suffix, .. } = Pattern::parse(args[at]) {
-            let mut add = |item: Item<'_>| keys.push([prefix, &item.to_vec(), suffix].concat());
-            entry.get::<List>().inspect(|list| list.for_each(Side::Front, 0, list.len(), &mut add));
-            entry.get::<Set>().inspect(|set| set.iter().for_each(&mut add));
-            entry.get::<Zset>().inspect(|zset| zset.iter().for_each(|(item, _)| add(item)));
+    let Ok(options) = Options::parse(None, args, true) else { return Vec::new() };
+    let (elements, mut keys) = (candidates(entry.value(), &options).unwrap_or_default(), Vec::new());
+    for pattern in options.by.iter().chain(&options.get) {
+        if let Pattern::Key { prefix, suffix, .. } = *pattern {
+            keys.extend(elements.iter().map(|element| [prefix, element, suffix].concat()));
         }
     }
     keys
@@ -184,7 +185,7 @@ pub(crate) fn sort_ro(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
 }
 
 fn run(ctx: &mut Ctx<'_>, args: &Args<'_>, may_store: bool) -> CommandResult {
-    let options = Options::parse(ctx, args, may_store)?;
+    let options = Options::parse(Some(ctx), args, may_store)?;
     ctx.db.keys.slot = ctx.db.keys.slot.filter(|_| ctx.origin == Origin::Node);
     let elements = elements(&mut ctx.db, args[1], &options)?;
     let mut values = Vec::with_capacity(elements.len() * options.get.len().max(1));
@@ -245,22 +246,17 @@ fn propagate_list(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
     }
 }
 
-/// The elements to return, in order.
-fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
-    let Some(entry) = db.find(key) else { return Ok(Vec::new()) };
-    let value = entry.value();
-    let is_set = matches!(value, ValueRef::Set(_));
-    let is_unsorted = options.is_unsorted(is_set);
+/// The elements that may be returned: all, unless LIMIT applies to the order in which they are stored.
+fn candidates(value: ValueRef<'_>, options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
     let len = value.element_count();
     let (start, end) = options.limit_range(len);
-    let has_order = is_unsorted && !is_set;
-    let range = match (has_order, options.is_descending) {
+    let range = match (options.is_unsorted(false), options.is_descending) {
         (true, false) => start..end,
         (true, true) => len - end..len - start,
         (false, _) => 0..len,
     };
     let text = |item: Item<'_>| item.to_vec();
-    let mut elements: Vec<Vec<u8>> = match value {
+    Ok(match value {
         ValueRef::List(list) => {
             let mut texts = Vec::with_capacity(range.len());
             list.for_each(Side::Front, range.start, range.len(), |item| texts.push(text(item)));
@@ -269,8 +265,18 @@ fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Ve
         ValueRef::Zset(zset) => zset.range(range).map(|(item, _)| text(item)).collect(),
         ValueRef::Set(set) => set.iter().map(text).collect(),
         _ => return Err(WRONG_TYPE),
-    };
-    if has_order {
+    })
+}
+
+/// The elements to return, in order.
+fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
+    let Some(entry) = db.find(key) else { return Ok(Vec::new()) };
+    let value = entry.value();
+    let is_set = matches!(value, ValueRef::Set(_));
+    let is_unsorted = options.is_unsorted(is_set);
+    let (start, end) = options.limit_range(value.element_count());
+    let mut elements = candidates(value, options)?;
+    if is_unsorted && !is_set {
         if options.is_descending {
             elements.reverse();
         }
