@@ -131,7 +131,7 @@ impl Core {
             own: Weak::new(),
             aof: Aof::new(&env, &shared.aof_progress),
             replication: Replication::new(&env, shared.replication.clone()),
-            pubsub: PubSub::new(shared.directories[usize::from(index)].clone()),
+            pubsub: PubSub::new(shared.directory.clone(), index),
             scripting: Scripting::new(&config, shared.scripts.clone(), index),
             env,
             shared,

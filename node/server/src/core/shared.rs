@@ -33,7 +33,7 @@ pub struct Shared {
     /// What the cores and the bus thread have for each other.
     pub bus_mail: Arc<Mail>,
     /// The subscriptions of each core.
-    pub directories: Vec<Arc<Directory>>,
+    pub directory: Arc<Directory>,
     /// The scripts of each core.
     pub scripts: Arc<[Catalog]>,
     /// Some core has had a function library.
@@ -67,7 +67,7 @@ impl Shared {
             transit: Transit::default(),
             turns: Turns::new(cores),
             bus_mail: Arc::new(Mail::new(cores)),
-            directories: (0..cores).map(|_| Arc::default()).collect(),
+            directory: Arc::new(Directory::new(cores)),
             scripts: (0..cores).map(|_| Catalog::default()).collect(),
             has_definitions: AtomicBool::new(false),
             indexes: SharedIndexes::default(),
@@ -85,8 +85,6 @@ impl Shared {
 
     /// The cores on which a message to `channel` may have subscribers.
     pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
-        let slot = base::key_slot(channel);
-        (0..self.directories.len() as u16)
-            .filter(move |core| self.directories[usize::from(*core)].may_receive(channel, slot))
+        self.directory.cores_for(channel).into_iter()
     }
 }

@@ -165,6 +165,11 @@ fn the_replies_of_all_cores_are_merged() {
 fn a_message_goes_only_to_cores_that_may_have_subscribers() {
     let mut pair = Pair::new(|_| ());
     let subscriber = pair.cores[1].connect();
+    let other = pair.cores[1].connect();
+    for number in 0..5000 {
+        pair.cores[1].request(other, &format!("SUBSCRIBE user:{number} {{news}}{number} n"));
+        pair.cores[1].request(other, &format!("PSUBSCRIBE {number}*"));
+    }
     for (subscribe, unsubscribe) in [("SUBSCRIBE news", "UNSUBSCRIBE"), ("PSUBSCRIBE n*", "RESET")] {
         assert_eq!(pair.send("PUBLISH news early"), ":0", "the sibling is not asked");
         pair.cores[1].request(subscriber, subscribe);

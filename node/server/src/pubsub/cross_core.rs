@@ -75,8 +75,7 @@ pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message:
 /// Sends a keyspace notification of this core to the ingress clients of other cores. Only they have subscribed to
 /// the whole process.
 pub(super) fn publish_to_ingress(core: &mut Core, channel: &[u8], message: &Bytes) {
-    let listens =
-        |core_index: &u16| core.shared.directories[usize::from(*core_index)].has_ingress_listeners();
+    let listens = |core_index: &u16| core.shared.directory.has_ingress_listeners(*core_index);
     for core_index in core.shared.subscribers(channel).filter(|it| *it != core.env.index()).filter(listens) {
         core.mesh.send(core_index, || published(Kind::Channel, channel, message, Audience::Ingress));
     }

@@ -2,81 +2,102 @@
 //!
 //! A core counts a subscription here before it confirms it. So whoever publishes after that confirmation finds it.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{PoisonError, RwLock};
 
-use base::{Slot, key_slot};
+use runtime::allocator;
+use store::hash::key_hash;
 
+use crate::coordinator::{Cores, distinct};
 use crate::pubsub::Kind;
 
-/// Channels share this many counters. A collision only costs a message that nobody gets.
-const COUNTERS: usize = 1024;
+/// Names share this many counters. While there are few, a message that nobody gets takes no lock.
+const COUNTERS: usize = 2048;
+
+/// They share this many locks.
+const PARTS: usize = 64;
 
 /// A pattern is known by at most so many of its first bytes.
 const PREFIX_MAX: usize = 32;
 
-/// The numbers of subscriptions on one core. All cores read them.
+/// The numbers of subscriptions by the hash of their name and by their core. A collision only costs a message that nobody gets.
+#[derive(Default)]
+#[repr(align(64))]
+struct Part(RwLock<BTreeMap<(u64, u16), u32>>);
+
+/// The subscriptions of all cores. The name of a pattern is the text before its first special character.
 pub struct Directory {
-    /// Those to channels by their slots, and those to patterns by the text before their first special character.
-    counts: Box<[AtomicU32]>,
-    patterns: AtomicU32,
-    /// Those to channels and patterns that clients of the ingress port have.
-    of_ingress: AtomicU32,
+    parts: [Part; PARTS],
+    counters: [AtomicU32; COUNTERS],
+    /// Those to patterns, by the length of their name.
+    patterns: [AtomicU32; PREFIX_MAX + 1],
+    /// For each core, those to channels and patterns that clients of the ingress port have.
+    of_ingress: Box<[AtomicU32]>,
 }
 
 impl Default for Directory {
     fn default() -> Directory {
-        Directory {
-            counts: (0..COUNTERS).map(|_| AtomicU32::new(0)).collect(),
-            patterns: AtomicU32::new(0),
-            of_ingress: AtomicU32::new(0),
-        }
+        Directory::new(1)
     }
 }
 
 impl Directory {
-    fn counter(&self, kind: Kind, name: &[u8]) -> &AtomicU32 {
-        let hash = match kind {
-            Kind::Pattern => {
-                let len = name.iter().take_while(|byte| !b"*?[\\".contains(byte)).count();
-                prefix_hashes(&name[..len]).last().unwrap_or_default()
-            }
-            Kind::Channel | Kind::Shard => key_slot(name).index(),
+    pub fn new(cores: usize) -> Directory {
+        Directory {
+            parts: std::array::from_fn(|_| Part::default()),
+            counters: [const { AtomicU32::new(0) }; _],
+            patterns: [const { AtomicU32::new(0) }; _],
+            of_ingress: (0..cores).map(|_| AtomicU32::new(0)).collect(),
+        }
+    }
+
+    /// Counts a subscription on `core` that begins, if `change` is 1, or ends, if it is -1.
+    pub(super) fn count(&self, core: u16, kind: Kind, name: &[u8], ingress: bool, change: i32) {
+        let add_to = |counter: &AtomicU32| counter.fetch_add(change.cast_unsigned(), SeqCst);
+        if ingress && kind != Kind::Shard {
+            add_to(&self.of_ingress[usize::from(core)]);
+        }
+        let hash = if kind == Kind::Pattern {
+            let len = name.iter().take(PREFIX_MAX).take_while(|byte| !b"*?[\\".contains(byte)).count();
+            add_to(&self.patterns[len]);
+            prefix_hash(&name[..len])
+        } else {
+            key_hash(name)
         };
-        &self.counts[hash % COUNTERS]
+        add_to(&self.counters[hash as usize % COUNTERS]);
+        let mut part = self.parts[hash as usize % PARTS].0.write().unwrap_or_else(PoisonError::into_inner);
+        allocator::shared(|| {
+            let count = part.entry((hash, core)).or_default();
+            *count = count.wrapping_add_signed(change);
+            if *count == 0 {
+                part.remove(&(hash, core));
+            }
+        });
     }
 
-    pub(super) fn add(&self, kind: Kind, name: &[u8], ingress: bool) {
-        self.of_ingress.fetch_add(u32::from(ingress && kind != Kind::Shard), SeqCst);
-        self.patterns.fetch_add(u32::from(kind == Kind::Pattern), SeqCst);
-        self.counter(kind, name).fetch_add(1, SeqCst);
+    /// Whether a client of the ingress port has subscribed to a channel or a pattern on `core`.
+    pub(super) fn has_ingress_listeners(&self, core: u16) -> bool {
+        self.of_ingress[usize::from(core)].load(SeqCst) > 0
     }
 
-    pub(super) fn remove(&self, kind: Kind, name: &[u8], ingress: bool) {
-        self.of_ingress.fetch_sub(u32::from(ingress && kind != Kind::Shard), SeqCst);
-        self.patterns.fetch_sub(u32::from(kind == Kind::Pattern), SeqCst);
-        self.counter(kind, name).fetch_sub(1, SeqCst);
-    }
-
-    /// Whether a client of the ingress port has subscribed to a channel or a pattern on this core.
-    pub(super) fn has_ingress_listeners(&self) -> bool {
-        self.of_ingress.load(SeqCst) > 0
-    }
-
-    /// Whether a message to `channel`, which has this `slot`, may have a subscriber on this core.
-    pub fn may_receive(&self, channel: &[u8], slot: Slot) -> bool {
-        let is_counted = |hash: usize| self.counts[hash % COUNTERS].load(SeqCst) > 0;
-        is_counted(slot.index()) || self.patterns.load(SeqCst) > 0 && prefix_hashes(channel).any(is_counted)
+    /// The cores on which a message to `channel` may have subscribers.
+    pub fn cores_for(&self, channel: &[u8]) -> Cores {
+        let lengths = (0..=channel.len().min(PREFIX_MAX)).filter(|len| self.patterns[*len].load(SeqCst) > 0);
+        let hashes = lengths.map(|len| prefix_hash(&channel[..len])).chain([key_hash(channel)]);
+        let mut cores = Cores::new();
+        for hash in hashes.filter(|hash| self.counters[*hash as usize % COUNTERS].load(SeqCst) > 0) {
+            let part = self.parts[hash as usize % PARTS].0.read().unwrap_or_else(PoisonError::into_inner);
+            cores.extend(part.range((hash, 0)..=(hash, u16::MAX)).map(|((_, core), _)| *core));
+        }
+        distinct(cores)
     }
 }
 
-/// A hash of each beginning of `name`, from the empty one on.
-fn prefix_hashes(name: &[u8]) -> impl Iterator<Item = usize> {
-    let hashes = name.iter().take(PREFIX_MAX).scan(0usize, |hash, byte| {
-        *hash = hash.wrapping_mul(31).wrapping_add(usize::from(*byte));
-        Some(*hash)
-    });
-    [0].into_iter().chain(hashes)
+/// It differs from the hash of a channel with that name.
+fn prefix_hash(prefix: &[u8]) -> u64 {
+    !key_hash(prefix)
 }
 
 #[cfg(test)]
@@ -100,15 +121,10 @@ mod tests {
         ] {
             let (directory, pattern, channel) =
                 (Directory::default(), pattern.as_bytes(), channel.as_bytes());
-            directory.add(Kind::Pattern, pattern, true);
-            assert_eq!(
-                directory.may_receive(channel, key_slot(channel)),
-                is_found,
-                "{}",
-                pattern.escape_ascii()
-            );
-            directory.remove(Kind::Pattern, pattern, true);
-            assert!(!directory.may_receive(channel, key_slot(channel)));
+            directory.count(0, Kind::Pattern, pattern, true, 1);
+            assert_eq!(directory.cores_for(channel).contains(&0), is_found, "{}", pattern.escape_ascii());
+            directory.count(0, Kind::Pattern, pattern, true, -1);
+            assert!(directory.cores_for(channel).is_empty());
         }
     }
 }

@@ -92,8 +92,10 @@ pub fn names_fields(env: &Env) -> bool {
 
 /// Whether a client may get the notifications of this core now.
 pub fn has_event_listeners(core: &Core) -> bool {
-    let has_any =
-        || core.pubsub.has_listeners() || core.shared.directories.iter().any(|it| it.has_ingress_listeners());
+    let has_any = || {
+        core.pubsub.has_listeners()
+            || core.all_cores().into_iter().any(|it| core.shared.directory.has_ingress_listeners(it))
+    };
     core.pubsub.wants_events(&core.env) && has_any()
 }
 

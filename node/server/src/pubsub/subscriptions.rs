@@ -106,12 +106,13 @@ pub struct PubSub {
     shards: BTreeMap<Slot, Names>,
     clients: HashMap<u32, Subscriptions>,
     directory: Arc<Directory>,
+    core: u16,
 }
 
 impl PubSub {
-    /// No subscriptions yet. They will be counted in `directory`.
-    pub fn new(directory: Arc<Directory>) -> PubSub {
-        PubSub { directory, ..PubSub::default() }
+    /// No subscriptions yet. They will be counted in `directory` as those of `core`.
+    pub fn new(directory: Arc<Directory>, core: u16) -> PubSub {
+        PubSub { directory, core, ..PubSub::default() }
     }
 
     /// The subscriptions of a client.
@@ -154,7 +155,7 @@ impl PubSub {
         subscriptions.ingress = ingress;
         if subscriptions.names_mut(kind).insert(name.clone()) {
             subscriptions.bytes += bytes_of(name);
-            self.directory.add(kind, name, ingress);
+            self.directory.count(self.core, kind, name, ingress, 1);
             self.table(kind, name).entry(name.clone()).or_default().insert(client);
         }
     }
@@ -164,7 +165,7 @@ impl PubSub {
         let Some(subscriptions) = self.clients.get_mut(&client) else { return };
         if subscriptions.names_mut(kind).remove(name) {
             subscriptions.bytes -= bytes_of(name);
-            self.directory.remove(kind, name, subscriptions.ingress);
+            self.directory.count(self.core, kind, name, subscriptions.ingress, -1);
             if subscriptions.is_empty() {
                 self.clients.remove(&client);
             }
@@ -191,7 +192,7 @@ impl PubSub {
         let Some(subscriptions) = self.clients.remove(&client) else { return };
         for kind in [Kind::Channel, Kind::Pattern, Kind::Shard] {
             for name in subscriptions.names(kind) {
-                self.directory.remove(kind, name, subscriptions.ingress);
+                self.directory.count(self.core, kind, name, subscriptions.ingress, -1);
                 self.remove_subscriber(client, kind, name);
             }
         }
