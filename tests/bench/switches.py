@@ -38,12 +38,16 @@ def main():
     parser.add_argument("--cores", type=int, nargs="+", default=[8, 32])
     parser.add_argument("--count", type=int, default=400, help="of each request")
     parser.add_argument("--group", action="store_true", help="a synchronous group instead of REPLICAOF")
+    parser.add_argument("--channels", type=int, default=0, help="to which each of 100 other clients subscribes")
     parser.add_argument("requests", nargs="*", default=REQUESTS)
     options = parser.parse_args()
     pairs = {"Valkey": production("valkey")}
     for cores in options.cores:
         group = lambda: start_group(argparse.Namespace(binary=None, cores=cores), "yes")[:2]
         pairs[f"{cores} cores"] = group() if options.group else production("ours", cores=cores)
+    listeners = [Client(pair[0].client_port) for pair in pairs.values() for _ in range(100) if options.channels]
+    for user, listener in enumerate(listeners):
+        listener.pipeline([Client.encode(["SUBSCRIBE", *(f"user:{user}:{n}" for n in range(options.channels))])], options.channels)
     print(f"{'master, replica':44}" + "".join(f"{name:>16}" for name in pairs))
     for request in options.requests:
         cells = ("{:9.1f}{:7.1f}".format(*measure(pair, request, options.count)) for pair in pairs.values())
