@@ -90,6 +90,6 @@ fn slots_from_a_sibling_are_compacted_without_a_second_copy() {
     assert!(waste(&mut client) > empty + 20 * MIB);
     assert_eq!(client.line("CONFIG SET activedefrag yes active-defrag-cycle-min 25"), Value::ok());
     wait_until("the memory is back", || waste(&mut client) < empty + 10 * MIB);
-    let growth = memory_of(server.pid(), "VmHWM") - peak;
-    assert!(growth < 30 * MIB, "{growth} bytes");
+    let new_peak = memory_of(server.pid(), "VmHWM");
+    assert!(new_peak < peak + 30 * MIB, "from {peak} bytes to {new_peak}");
 }
