@@ -104,6 +104,7 @@ impl<'a> Reader<'_, 'a> {
 
     pub(super) fn append(&mut self, table: Value<'a>, value: Value<'a>) -> Option<()> {
         match table {
+            _ if self.keeps_only_keys(table, value) => self.insert(table, value),
             // With several values, `table.insert` takes the first for a place.
             Value::Table(Table::SomeKeys | Table::List(_), site) if value.first() == Some(value) => {
                 self.escape(value)?;

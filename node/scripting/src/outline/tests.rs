@@ -41,6 +41,8 @@ fn the_keys_of_calls_are_followed_through_variables_and_loops() {
             "del K*",
         ),
         ("local t = {} t[#t + 1] = KEYS[1] for _, k in ipairs(t) do redis.call('ttl', k) end", "ttl K"),
+        ("local t = {unpack(KEYS, 2)} table.insert(t, KEYS[1]) redis.call('del', unpack(t))", "del K*"),
+        ("local t = {a = KEYS[1]} t.b, t[1] = KEYS[2], KEYS[3] redis.call('ttl', t[ARGV[1]])", "ttl K"),
         ("local unpack = table.unpack or unpack redis.call('del', unpack(KEYS))", "del K*"),
         ("if type(KEYS) then redis.call('set', KEYS[1], table.concat(KEYS, ',')) end", "set K ?"),
         ("local one, n = 1, 2 redis.call('zunion', one, KEYS[1], n, 1 + 1) n = 3", "zunion 1 K ? ?"),
@@ -187,6 +189,8 @@ fn a_list_keeps_the_places_that_nothing_can_overwrite() {
         ("'sadd', KEYS[1], ARGV[1]", "table.insert(t, tonumber(ARGV[2]))", "sadd K1? ? ?*"),
         ("KEYS[2]", "for i = 1, #ARGV do t[#t + 1] = ARGV[i] end", "K2? ?*"),
         ("ARGV[1] and 'sadd', ARGV[1] and KEYS[1], KEYS[#ARGV]", "table.insert(t, 'x')", "? ? ? ?*"),
+        ("KEYS[1]", "table.insert(t, KEYS[2]) table.insert(t, 'x')", "K1? ?*"),
+        ("KEYS[1]", "t[1] = KEYS[2] table.insert(t, 'x')", "?*"),
         ("'get', KEYS[1]", "table.insert(t, 2, 'x')", "?*"),
         ("'get', KEYS[1]", "table.insert(t, unpack(ARGV))", "?*"),
         ("'get', KEYS[1]", "local function f(...) table.insert(t, ...) end f(2, 'x')", "?*"),
@@ -370,6 +374,7 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
         "for i = 1, #ARGV do for j = 1, #ARGV do end end",
         "for _ in pairs({}) do end",
         "local t = {KEYS[1]} for _ in ipairs(t) do table.insert(t, 1) end",
+        "local t = {KEYS[1]} for i, k in ipairs(t) do t[i + 1] = k end",
         "local t = {} t[1] = KEYS[1] for _, k in ipairs(t) do table.insert(t, k) end",
     ] {
         assert!(!read(code.as_bytes(), None).unwrap().ends_soon, "{code}");

@@ -61,7 +61,7 @@ pub(super) enum Table {
     SomeKeys,
     /// It begins empty in each call, and the script adds only such elements.
     Collected,
-    /// It has the values with this index in [`Reader::lists`]. Only these last two kinds may grow.
+    /// It has the values with this index in [`Reader::lists`].
     List(usize),
 }
 
@@ -184,11 +184,21 @@ impl<'a> Reader<'_, 'a> {
         matches!(self.role, Role::Loading | Role::Stored)
     }
 
+    /// Whether the script has made `table` of the keys of this call, and `value` is another one.
+    pub(super) fn keeps_only_keys(&self, table: Value<'a>, value: Value<'a>) -> bool {
+        matches!(table, Value::Table(Table::SomeKeys | Table::Collected, _))
+            && matches!(value.if_any(), Value::Plain(Key(_)))
+            && !self.outlives_call()
+    }
+
     pub(super) fn insert(&mut self, table: Value<'a>, value: Value<'a>) -> Option<()> {
-        match (table, value.if_any()) {
-            (Value::Table(Table::Collected, _), Value::Plain(Key(_))) if !self.outlives_call() => Some(()),
-            _ => self.escape_all(&[table, value]).map(drop),
+        if !self.keeps_only_keys(table, value) {
+            self.escape_all(&[table, value])?;
+        // The loop may be one over this table.
+        } else if self.is_in_loop && matches!(table, Value::Table(Table::SomeKeys, _)) {
+            self.note_unbounded();
         }
+        Some(())
     }
 
     pub(super) fn declare(&mut self, name: &'a str, value: Value<'a>) -> Option<()> {
