@@ -7,6 +7,7 @@
 //! Without BY the elements are their own weights. A BY pattern without `*` means that the elements are not sorted.
 
 use std::cmp::Ordering;
+use std::ops::Range;
 
 use resp::parse_double;
 use store::types::list::Side;
@@ -162,9 +163,10 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The keys that BY and GET may read when SORT runs with `args` on `entry`.
-pub fn keys_of_patterns(args: &Args<'_>, entry: EntryRef<'_>) -> Vec<Vec<u8>> {
-    let Ok(options) = Options::parse(None, args, true) else { return Vec::new() };
+/// The keys that BY and GET may read when SORT runs with `args` on `entry`, in a script or a transaction if it `is_nested`.
+pub fn keys_of_patterns(args: &Args<'_>, entry: EntryRef<'_>, is_nested: bool) -> Vec<Vec<u8>> {
+    let Ok(mut options) = Options::parse(None, args, true) else { return Vec::new() };
+    options.is_nested = is_nested;
     let (elements, mut keys) = (candidates(entry.value(), &options).unwrap_or_default(), Vec::new());
     for pattern in options.by.iter().chain(&options.get) {
         if let Pattern::Key { prefix, suffix, .. } = *pattern {
@@ -246,15 +248,26 @@ fn propagate_list(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
     }
 }
 
-/// The elements that may be returned: all, unless LIMIT applies to the order in which they are stored.
+/// The elements to return, in order; or all, if that order depends on other keys.
 fn candidates(value: ValueRef<'_>, options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
-    let len = value.element_count();
+    let (len, is_set) = (value.element_count(), matches!(value, ValueRef::Set(_)));
     let (start, end) = options.limit_range(len);
-    let range = match (options.is_unsorted(false), options.is_descending) {
-        (true, false) => start..end,
-        (true, true) => len - end..len - start,
-        (false, _) => 0..len,
-    };
+    match options.by {
+        Some(Pattern::Key { .. }) => texts(value, 0..len),
+        _ if options.is_unsorted(is_set) && (is_set || !options.is_descending) => texts(value, start..end),
+        _ if options.is_unsorted(is_set) => {
+            Ok(texts(value, len - end..len - start)?.into_iter().rev().collect())
+        }
+        None if !options.is_alpha => {
+            sorted(texts(value, 0..len)?, options, |text| number(text).map(Weight::Number))
+        }
+        // A set that is sorted although BY says not to is sorted as text, too.
+        _ => sorted(texts(value, 0..len)?, options, |_| Ok(Weight::Own)),
+    }
+}
+
+/// A range of the elements, in the order in which they are stored.
+fn texts(value: ValueRef<'_>, range: Range<usize>) -> Result<Vec<Vec<u8>>, Error> {
     let text = |item: Item<'_>| item.to_vec();
     Ok(match value {
         ValueRef::List(list) => {
@@ -263,7 +276,7 @@ fn candidates(value: ValueRef<'_>, options: &Options<'_>) -> Result<Vec<Vec<u8>>
             texts
         }
         ValueRef::Zset(zset) => zset.range(range).map(|(item, _)| text(item)).collect(),
-        ValueRef::Set(set) => set.iter().map(text).collect(),
+        ValueRef::Set(set) => set.iter().take(range.end).skip(range.start).map(text).collect(),
         _ => return Err(WRONG_TYPE),
     })
 }
@@ -271,27 +284,12 @@ fn candidates(value: ValueRef<'_>, options: &Options<'_>) -> Result<Vec<Vec<u8>>
 /// The elements to return, in order.
 fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Vec<u8>>, Error> {
     let Some(entry) = db.find(key) else { return Ok(Vec::new()) };
-    let value = entry.value();
-    let is_set = matches!(value, ValueRef::Set(_));
-    let is_unsorted = options.is_unsorted(is_set);
-    let (start, end) = options.limit_range(value.element_count());
-    let mut elements = candidates(value, options)?;
-    if is_unsorted && !is_set {
-        if options.is_descending {
-            elements.reverse();
-        }
-        return Ok(elements);
-    }
-    if is_unsorted {
-        elements.truncate(end);
-        return Ok(elements.split_off(start));
-    }
-    // A set that is stored although BY says not to sort is sorted by its elements as text.
-    let (by, is_alpha) = match options.by {
-        Some(Pattern::Key { .. }) => (options.by, options.is_alpha),
-        by => (None, options.is_alpha || by.is_some()),
-    };
-    sorted(db, elements, by, is_alpha, options.is_descending, (start, end))
+    let elements = candidates(entry.value(), options)?;
+    let Some(by @ Pattern::Key { .. }) = options.by else { return Ok(elements) };
+    sorted(elements, options, |element| match by.value(db, element) {
+        value if options.is_alpha => Ok(Weight::Text(value)),
+        value => value.map_or(Ok(0.0), |value| number(&value)).map(Weight::Number),
+    })
 }
 
 /// The sort key of an element.
@@ -303,26 +301,16 @@ enum Weight {
     Own,
 }
 
-/// The elements from `start` to `end` of the sorted sequence.
+/// Sorts the elements by their `weight`, and returns those that LIMIT selects.
 fn sorted(
-    db: &mut Db<'_>,
     elements: Vec<Vec<u8>>,
-    by: Option<Pattern<'_>>,
-    is_alpha: bool,
-    is_descending: bool,
-    (start, end): (usize, usize),
+    options: &Options<'_>,
+    mut weight: impl FnMut(&[u8]) -> Result<Weight, Error>,
 ) -> Result<Vec<Vec<u8>>, Error> {
+    let (start, end) = options.limit_range(elements.len());
     let mut weighted = Vec::with_capacity(elements.len());
     for element in elements {
-        let weight = match (by, is_alpha) {
-            (None, true) => Weight::Own,
-            (None, false) => Weight::Number(number(&element)?),
-            (Some(by), true) => Weight::Text(by.value(db, &element)),
-            (Some(by), false) => {
-                Weight::Number(by.value(db, &element).map_or(Ok(0.0), |value| number(&value))?)
-            }
-        };
-        weighted.push((weight, element));
+        weighted.push((weight(&element)?, element));
     }
     let compare = |a: &(Weight, Vec<u8>), b: &(Weight, Vec<u8>)| {
         let order = match (&a.0, &b.0) {
@@ -333,7 +321,7 @@ fn sorted(
             (Weight::Text(x), Weight::Text(y)) => x.cmp(y),
             _ => a.1.cmp(&b.1),
         };
-        if is_descending { order.reverse() } else { order }
+        if options.is_descending { order.reverse() } else { order }
     };
     if end < weighted.len() {
         weighted.select_nth_unstable_by(end, compare);

@@ -117,7 +117,8 @@ fn keys_of_patterns(core: &mut Core, request: Request<'_>, owner: u16) -> Vec<Ve
     let keys = core.visit_core(owner, |core| {
         let sorted =
             core.data.keys().get_in(request.context.db, key_slot(request.words[1]), request.words[1]);
-        Parcel::new(|| sorted.map(|entry| commands::keys_of_patterns(&Args::new(request.words), entry)))
+        let (args, is_nested) = (&Args::new(request.words), !request.context.may_block);
+        Parcel::new(|| sorted.map(|entry| commands::keys_of_patterns(args, entry, is_nested)))
     });
     keys.open().unwrap_or_default()
 }
