@@ -33,6 +33,8 @@ pub struct Directory {
     counters: [AtomicU32; COUNTERS],
     /// Those to patterns, by the length of their name.
     patterns: [AtomicU32; PREFIX_MAX + 1],
+    /// How many subscriptions to patterns have begun. It wraps around.
+    begun_patterns: AtomicU32,
     /// For each core, those to channels and patterns that clients of the ingress port have.
     of_ingress: Box<[AtomicU32]>,
 }
@@ -49,6 +51,7 @@ impl Directory {
             parts: std::array::from_fn(|_| Part::default()),
             counters: [const { AtomicU32::new(0) }; _],
             patterns: [const { AtomicU32::new(0) }; _],
+            begun_patterns: AtomicU32::new(0),
             of_ingress: (0..cores).map(|_| AtomicU32::new(0)).collect(),
         }
     }
@@ -75,6 +78,9 @@ impl Directory {
                 part.remove(&(hash, core));
             }
         });
+        if kind == Kind::Pattern && change > 0 {
+            add_to(&self.begun_patterns);
+        }
     }
 
     /// Whether a client of the ingress port has subscribed to a channel or a pattern on `core`.
@@ -84,6 +90,17 @@ impl Directory {
 
     /// The cores on which a message to `channel` may have subscribers.
     pub fn cores_for(&self, channel: &[u8]) -> Cores {
+        // A client can replace a name that is still to be looked up with one that has been. That is always a pattern.
+        loop {
+            let (begun, cores) = (self.begun_patterns.load(SeqCst), self.look_up(channel));
+            if self.begun_patterns.load(SeqCst) == begun {
+                return cores;
+            }
+        }
+    }
+
+    /// Looks up the prefixes of `channel` one by one, and then its name.
+    fn look_up(&self, channel: &[u8]) -> Cores {
         let lengths = (0..=channel.len().min(PREFIX_MAX)).filter(|len| self.patterns[*len].load(SeqCst) > 0);
         let hashes = lengths.map(|len| prefix_hash(&channel[..len])).chain([key_hash(channel)]);
         let mut cores = Cores::new();
@@ -103,6 +120,28 @@ fn prefix_hash(prefix: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_core_is_found_while_it_replaces_one_subscription_with_another() {
+        let (directory, channel) = (Directory::default(), "x".repeat(PREFIX_MAX));
+        let count =
+            |(kind, name): (Kind, &str), change| directory.count(0, kind, name.as_bytes(), true, change);
+        // These make a lookup take longer.
+        (1..=PREFIX_MAX).for_each(|len| count((Kind::Pattern, &"y".repeat(len)), 1));
+        let names = [(Kind::Channel, &channel[..]), (Kind::Pattern, "*")];
+        count(names[0], 1);
+        std::thread::scope(|scope| {
+            let subscriber = scope.spawn(|| {
+                for round in 0..100_000 {
+                    count(names[(round + 1) % 2], 1);
+                    count(names[round % 2], -1);
+                }
+            });
+            while !subscriber.is_finished() {
+                assert_eq!(directory.cores_for(channel.as_bytes())[..], [0]);
+            }
+        });
+    }
 
     #[test]
     fn a_pattern_is_found_for_the_channels_that_it_can_match() {

@@ -8,6 +8,7 @@ use commands::Args;
 use resp::Limits;
 use smallvec::SmallVec;
 
+use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::mesh::gates::Pieces;
 use crate::pubsub::interests::Audience;
@@ -17,7 +18,7 @@ use crate::pubsub::{Kind, publish_here, publish_on_bus};
 pub fn publish_in_batch(core: &mut Core, args: &Args<'_>) -> usize {
     let (channel, mut cores) = (args[1], core.claimed_cores());
     let is_counted = !core.scripting.ignores_receivers();
-    let subscribers = core.shared.directory.cores_for(channel);
+    let subscribers = Cores::from_iter(core.shared.subscribers(channel));
     cores.retain(|one| is_counted && subscribers.contains(one));
     let receivers = core.visit_cores(&cores, |core| core.pubsub.receivers(channel)).into_iter().sum();
     core.begin_batch();
