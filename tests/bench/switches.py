@@ -11,7 +11,8 @@ from servers import Client, production
 
 # `#` is the number of the request, and `;` separates the commands of a pipeline.
 REQUESTS = ["GET a#", "SET a# 1", "MSET a# 1 b# 2", "RENAME a# c#", "MULTI;INCR a#;INCR b#;EXEC", "INCR a#;INCR b#", "RPUSH l# 1;BLPOP k# l# 1",
-            "PUBLISH a# 1", "SPUBLISH a# 1", "SUBSCRIBE a#;UNSUBSCRIBE", "SET a# 1;WAIT 1 0", "EVAL redis.call('INCR','a'..ARGV[1]) 0 #"]
+            "PUBLISH a# 1", "SPUBLISH a# 1", "SUBSCRIBE a#;UNSUBSCRIBE", "SET a# 1;WAIT 1 0", "DBSIZE",
+            "EVAL redis.call('INCR','a'..ARGV[1]+1) 0 #"]
 
 
 def measure(servers, request, count):

@@ -260,6 +260,9 @@ pub fn take_arrived_slots(core: &mut Core) -> bool {
 /// Within a cross-core transaction: holds `cores` and completes the handovers between them, so that every key is on a
 /// core. That takes several rounds if a queue is full, or if slots are sent back.
 pub fn collect_moving_slots(core: &mut Core, cores: &[u16]) {
+    if !core.visit_cores(cores, |core| core.data.may_get_slots_back()).contains(&true) {
+        return;
+    }
     loop {
         core.on_cores(cores, |core| core.mesh.send_early());
         let is_unsettled =

@@ -145,9 +145,7 @@ fn hold_all_keys(core: &mut Core) -> CommandResult {
     if cores.len() > 1 && !core.coordinator.has_all() {
         return Err(NEEDS_INGRESS);
     }
-    if core.visit_cores(&cores, |core| core.data.may_get_slots_back()).contains(&true) {
-        migration::collect_moving_slots(core, &cores);
-    }
+    migration::collect_moving_slots(core, &cores);
     Ok(())
 }
 
