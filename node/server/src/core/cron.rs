@@ -63,6 +63,7 @@ impl Core {
         !self.has_client_deadline()
             && !self.loading.is_loading()
             && !may_expire
+            && self.replication.waits().is_empty()
             && !self.replication.awaits_confirmation()
             && !self.ingress.has_lent_replies()
             && !self.shared.shutdown.is_requested()
@@ -87,12 +88,12 @@ impl Core {
         Duration::from_millis(self.cluster.next_deadline().saturating_sub(self.env.bus_now()))
     }
 
-    /// Whether a client waits for a deadline: a pause, WAIT, or a timeout of a blocking command that is near.
+    /// Whether a client waits for the end of a pause, a step of a slot move, or a timeout that is near.
     fn has_client_deadline(&self) -> bool {
         self.pause.is_on()
             || self.blocked.time_to_timeout(self.env.now_ms()) <= INTERVAL
             || self.blocked.claimers().next().is_some()
-            || !self.replication.waits().is_empty()
+            || self.replication.waits().iter().any(|wait| wait.is_urgent(self.env.now_ms()))
     }
 
     /// The short work of each run. `since` is the time since the last run.

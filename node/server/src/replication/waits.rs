@@ -21,6 +21,7 @@ use crate::replication::Replication;
 use crate::replication::process::has_replica_core;
 use crate::replication::replicas::Replicas;
 use crate::replication::role::NO_REPLICAS;
+use crate::scheduler::INTERVAL;
 use crate::storage::Aof;
 
 pub const WAITAOF_WITHOUT_LOG: Error =
@@ -73,6 +74,12 @@ pub struct Wait {
 }
 
 impl Wait {
+    /// Whether the cron must look at it often. Acknowledgments and fsyncs end WAIT and WAITAOF without it.
+    pub fn is_urgent(&self, now_ms: u64) -> bool {
+        !matches!(self.kind, WaitKind::Acked | WaitKind::Synced { .. })
+            || self.deadline_ms.is_some_and(|at| Duration::from_millis(at.saturating_sub(now_ms)) <= INTERVAL)
+    }
+
     fn awaits_fsync(&self, aof: &Aof) -> bool {
         match self.kind {
             WaitKind::SetSlot { position, .. } | WaitKind::EmptySlot { position, .. } => {
