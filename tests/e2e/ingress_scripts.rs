@@ -20,7 +20,7 @@ fn process() -> (Process, u16) {
 fn scripts_with_and_without_the_lock_are_atomic_to_each_other() {
     const ROUNDS: i64 = 300;
     const OWN: &str = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[1])";
-    const BOTH: &str = "return {redis.call('INCRBY', KEYS[1], 2), redis.call('INCRBY', ARGV[1] .. '', 2)}";
+    const BOTH: &str = "return {redis.call('INCRBY', KEYS[1], 2), redis.call('INCRBY', ARGV[1]:sub(1), 2)}";
     let (_server, port) = process();
     let mut client = Client::connect(port);
     let [own, both] = [OWN, BOTH].map(|script| client.call(&["SCRIPT", "LOAD", script]).text());

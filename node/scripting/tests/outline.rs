@@ -21,7 +21,7 @@ const GRAMMAR: [(char, &str); 8] = [
     (
         'K',
         "k|k|g|g|KEYS[1]|KEYS[2]|KEYS[3]|ARGV[1]|'x'|nil|t.k|t.k|u.k|m.k|($T).k|($T)[1]|$K or $K|$C and $K|tostring($K)|\
-         f($T, $K)|m:f($K)|unpack($T)|next($T)|t['k']",
+         f($T, $K)|m:f($K)|unpack($T)|next($T)|t['k']|$K .. $K|'y' .. KEYS[1]|ARGV[1] .. $K",
     ),
     (
         'T',
@@ -61,8 +61,15 @@ fn expand(text: &str, depth: u32, random: &mut Random, code: &mut String) {
 }
 
 type Words<'a> = &'a [&'a [u8]];
+type Lists<'a> = Vec<Vec<Argument<'a>>>;
 
-fn fits(call: &[Argument<'_>], words: Words<'_>, keys: Words<'_>, argv: Words<'_>) -> bool {
+fn fits(
+    call: &[Argument<'_>],
+    words: Words<'_>,
+    keys: Words<'_>,
+    argv: Words<'_>,
+    joined: &Lists<'_>,
+) -> bool {
     let (argument, word) = match (call, words) {
         // `unpack` leaves out a nil at the end.
         ([Argument::Unknowns], _) | (_, []) => return true,
@@ -77,27 +84,38 @@ fn fits(call: &[Argument<'_>], words: Words<'_>, keys: Words<'_>, argv: Words<'_
         Argument::Key(Some(number)) => keys.get(number as usize - 1) == Some(word),
         Argument::KeyOrUnknown(number) => keys.get(number as usize - 1).is_none_or(|key| key == word),
         Argument::Element(number) => argv.get(number as usize - 1) == Some(word),
+        Argument::Joined(index) => {
+            let rest = joined[index].iter().try_fold(*word, |rest, part| match *part {
+                Argument::Literal(text) => rest.strip_prefix(text),
+                Argument::Key(number) => rest.strip_prefix(*keys.get(number? as usize - 1)?),
+                Argument::Element(number) => rest.strip_prefix(*argv.get(number as usize - 1)?),
+                _ => None,
+            });
+            rest.is_some_and(<[u8]>::is_empty)
+        }
         Argument::Unknown => true,
         Argument::Keys | Argument::Unknowns => false,
     };
-    is_right && fits(&call[1..], &words[1..], keys, argv)
+    is_right && fits(&call[1..], &words[1..], keys, argv, joined)
 }
 
-/// The calls, each with the texts of its literals beside it, because a summary cannot borrow from the code.
+/// The calls or the joined strings, each with the texts of its literals beside it, because a summary cannot borrow from the code.
 type Calls = Vec<Vec<Result<Argument<'static>, Vec<u8>>>>;
 
-fn keep(outline: Option<Outline<'_>>) -> Option<Calls> {
+fn keep(outline: Option<Outline<'_>>) -> Option<[Calls; 2]> {
     let keep = |argument: &Argument<'_>| match *argument {
         Argument::Literal(text) => Err(text.to_vec()),
         Argument::Integer(number) => Ok(Argument::Integer(number)),
         Argument::Key(number) => Ok(Argument::Key(number)),
         Argument::KeyOrUnknown(number) => Ok(Argument::KeyOrUnknown(number)),
         Argument::Element(number) => Ok(Argument::Element(number)),
+        Argument::Joined(index) => Ok(Argument::Joined(index)),
         Argument::Keys => Ok(Argument::Keys),
         Argument::Unknown => Ok(Argument::Unknown),
         Argument::Unknowns => Ok(Argument::Unknowns),
     };
-    Some(outline?.calls.iter().map(|call| call.iter().map(keep).collect()).collect())
+    let Outline { calls, joined, .. } = outline?;
+    Some([calls, joined].map(|lists| lists.iter().map(|list| list.iter().map(keep).collect()).collect()))
 }
 
 /// Runs a program three times with other keys. Returns how many of its calls were proved to have one of them.
@@ -107,12 +125,14 @@ fn check(
     text: &Text,
     start: impl Fn(&mut Engine, Words<'_>, Words<'_>) -> Step,
 ) -> usize {
-    let Some(calls) = text.summary(keep) else { return 0 };
-    let calls = Vec::from_iter(calls.iter().map(|call| {
-        Vec::from_iter(
-            call.iter().map(|word| word.as_ref().map_or_else(|text| Argument::Literal(text), |it| *it)),
-        )
-    }));
+    let Some(kept) = text.summary(keep) else { return 0 };
+    let [calls, joined] = kept.each_ref().map(|calls| {
+        Vec::from_iter(calls.iter().map(|call| {
+            Vec::from_iter(
+                call.iter().map(|word| word.as_ref().map_or_else(|text| Argument::Literal(text), |it| *it)),
+            )
+        }))
+    });
     let requests: [[Words<'_>; 2]; 3] =
         [[&[b"k1", b"k2"], &[b"a1", b"a2"]], [&[b"k3"], &[b"a3", b"a4", b"a5"]], [&[b"k5", b"k4"], &[b"a6"]]];
     let mut proved = 0;
@@ -122,7 +142,7 @@ fn check(
             step = engine.resume(match step {
                 Step::Done(_) => break,
                 Step::Call(mut call) => {
-                    let found = calls.iter().find(|it| fits(it, &call.words(), keys, argv));
+                    let found = calls.iter().find(|it| fits(it, &call.words(), keys, argv, &joined));
                     let line = || call.words().join(&b' ').escape_ascii().to_string();
                     let found = found.unwrap_or_else(|| panic!("{} is not foreseen in:\n{code}", line()));
                     proved += usize::from(matches!(found[..], [_, Argument::Key(_)]));

@@ -15,7 +15,7 @@ fn begin_transfer(server: &Server) -> Client {
     let mut caller = server.client_on(1);
     expect(&mut caller, "SET a 1;SET b 0", "+OK");
     let script = "redis.call('decr', KEYS[1]) redis.log(redis.LOG_WARNING, 'debited') \
-        for i = 1, 6e7 do end return redis.call('incr', 'b' .. '')";
+        for i = 1, 6e7 do end return redis.call('incr', string.lower('b'))";
     send(&mut caller, &format!("EVAL \"{script}\" 1 a"));
     wait_until("the script has written", || server.process.log().contains("debited"));
     caller
@@ -176,7 +176,7 @@ fn a_move_that_cannot_go_on_refuses_scripts_that_may_use_its_keys() {
     );
     expect(
         &mut client,
-        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('del', 'b' .. '')" 1 {a}"#,
+        r#"EVAL "redis.call('incr', KEYS[1]) redis.call('del', string.lower('b'))" 1 {a}"#,
         "-TRYAGAIN",
     );
     expect(&mut client, "EXISTS {a}", ":0");
@@ -284,11 +284,20 @@ fn with_synchronous_replicas_a_request_writes_one_slot() {
     expect(&mut client, r#"EVAL "while redis.call('incr', KEYS[1]) < 3 do end return 3" 1 c"#, ":3");
     expect(&mut client, "FCALL take 2 d b", ":0");
 
-    let stray = r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', 'x' .. 1)" 1 {a}n"#;
-    expect(&mut client, stray, ":1");
-    assert!(state().contains("synchronous_replication:cross-slot"));
-    expect(&mut client, "CONFIG SET synchronous-replication-timeout 60000", "+OK");
-    wait_until("that is forgotten", || state().contains("synchronous_replication:ok"));
+    let optional = r#"EVAL "if ARGV[1] ~= '' then redis.call('incr', 'x' .. ARGV[1]) end return redis.call('incr', KEYS[1])""#;
+    expect(&mut client, &format!("{optional} 1 {{a}}n \"\""), ":1");
+    for key in ["'x' .. 1", "'x' .. ARGV[1]"] {
+        let stray =
+            format!(r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', {key})" 1 {{a}}n 2"#);
+        expect(&mut client, &stray, ":1");
+        assert!(state().contains("synchronous_replication:cross-slot"));
+        expect(
+            &mut client,
+            &format!("CONFIG SET synchronous-replication-timeout {}", 60000 + key.len()),
+            "+OK",
+        );
+        wait_until("that is forgotten", || state().contains("synchronous_replication:ok"));
+    }
 
     expect(&mut client, "CONFIG SET synchronous-replication-cross-slot yes", "+OK");
     expect(&mut client, "MULTI;SET {a}state running;RPOPLPUSH {a} b;EXEC", "*[+OK, job]");
@@ -299,7 +308,7 @@ const TAGGED: [&str; 2] = ["--ingress-parallel-scripts", "tagged"];
 
 /// Counts its declared key and one that begins with its argument.
 const BUILDS_KEY: &str =
-    r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1] .. 'built')" 1"#;
+    r#"EVAL "redis.call('incr', KEYS[1]) return redis.call('incr', ARGV[1]:sub(1) .. 'built')" 1"#;
 
 /// Runs requests with known keys on both cores. They leave the slot of `b` alone, and each writes one slot.
 fn assert_nothing_is_serialized(server: &Server) {

@@ -68,7 +68,7 @@ fn connections_whose_scripts_take_turns_gather_on_one_core() {
     wait_until("one has moved", || {
         for client in &mut clients {
             (0..20).for_each(|_| {
-                expect(client, r#"EVAL "return redis.call('INCR', ARGV[1] .. '')" 2 a b c"#, ":")
+                expect(client, r#"EVAL "return redis.call('INCR', ARGV[1]:sub(1))" 2 a b c"#, ":")
             });
         }
         moves(&mut observer) == 1

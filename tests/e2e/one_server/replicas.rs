@@ -261,7 +261,7 @@ fn a_backup_has_all_cores_and_databases_at_one_moment() {
     });
     peer.restart(&[]).unwrap();
     let mut restored = Client::connect(peer.port);
-    let sum = "return redis.call('GET', 'a') + redis.call('GET', 'b' .. '')";
+    let sum = "return redis.call('GET', 'a') + redis.call('GET', string.lower('b'))";
     assert_eq!(restored.call(&["EVAL", sum, "0"]), Value::Integer(0));
     expect(&mut restored, "FCALL one 0", ":1");
     expect(&mut restored, "SELECT 9;SCARD {a}long", ":40000");

@@ -12,7 +12,7 @@ const TAGGED: [&str; 4] = ["--ingress-parallel-scripts", "tagged", "--appendonly
 /// Counts `key`, and publishes the result with a name and then with a dot.
 fn counting(key: &str) -> String {
     format!(
-        "local n = redis.call('INCR', {key}) redis.call('PUBLISH', 'ne' .. 'ws', KEYS[1] .. ' ' .. n) \
+        "local n = redis.call('INCR', {key}) redis.call('PUBLISH', string.lower('news'), KEYS[1] .. ' ' .. n) \
          redis.call(ARGV[1], 'news', '.')"
     )
 }
@@ -30,11 +30,11 @@ fn a_script_that_publishes_takes_the_lock_only_to_count_the_receivers_of_a_built
     for (script, keys, locks, reply) in [
         (counting("KEYS[1]"), "1 a", 0, "null"),
         (counting("KEYS[2]"), "2 b d", 0, "null"),
-        (counting("KEYS[1] .. 'built'"), "1 {a}", 0, "null"),
+        (counting("KEYS[1]:sub(1) .. 'built'"), "1 {a}", 0, "null"),
         (returning("ARGV[1], 'news'"), "1 c", 0, ":2"),
         (returning("'PUBLISH', KEYS[2]"), "2 e news", 0, ":2"),
         (returning("'PUBLISH', ARGV[2]"), "1 {f}", 0, ":2"),
-        (returning("ARGV[1], 'ne' .. 'ws'"), "1 {g}", 1, ":2"),
+        (returning("ARGV[1], string.lower('news')"), "1 {g}", 1, ":2"),
     ] {
         let (sha, before) = (client.call(&["SCRIPT", "LOAD", &script]).text(), lock_count(client));
         expect(client, &format!("EVALSHA {sha} {keys} publish news"), reply);
@@ -52,7 +52,7 @@ fn all_subscribers_get_the_messages_of_scripts_in_the_order_of_their_writes() {
     let server = Server::start(4, &TAGGED);
     let mut subscribers = [0, 1, 3].map(|core| server.client_on(core));
     subscribers.iter_mut().for_each(|client| expect(client, "SUBSCRIBE news", "*[subscribe"));
-    let [declared, built] = ["KEYS[1]", "KEYS[1] .. ''"].map(counting);
+    let [declared, built] = ["KEYS[1]", "KEYS[1]:sub(1)"].map(counting);
     // On the core of the key, on two held cores, and under the lock.
     let ways = [
         (&declared, "1 {a}"),
@@ -91,7 +91,7 @@ fn a_subscription_gets_only_the_messages_between_its_beginning_and_its_end() {
                 .call(&[
                     "SCRIPT",
                     "LOAD",
-                    "redis.call('PUBLISH', 'news', ARGV[1] .. redis.call('EXISTS', KEYS[1] .. ''))",
+                    "redis.call('PUBLISH', 'news', ARGV[1] .. redis.call('EXISTS', KEYS[1]:sub(1)))",
                 ])
                 .text();
             let publish = |text: &str| format!("EVALSHA {sha} 1 {{a}} {text}");
@@ -111,7 +111,7 @@ fn a_subscription_gets_only_the_messages_between_its_beginning_and_its_end() {
 #[test]
 fn a_subscriber_gets_the_messages_of_its_own_script_before_the_next_reply() {
     let server = Server::start(4, &TAGGED);
-    for (core, key) in [(0, "KEYS[1]"), (3, "KEYS[1]"), (0, "KEYS[1] .. ''"), (3, "KEYS[1] .. ''")] {
+    for (core, key) in [(0, "KEYS[1]"), (3, "KEYS[1]"), (0, "KEYS[1]:sub(1)"), (3, "KEYS[1]:sub(1)")] {
         let mut client = server.client_on(core);
         let sha = client.call(&["SCRIPT", "LOAD", &counting(key)]).text();
         expect(&mut client, "HELLO 3;SUBSCRIBE news", "");

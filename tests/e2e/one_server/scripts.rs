@@ -46,9 +46,10 @@ fn a_script_of_one_client_is_known_to_all() {
 fn units_wait_for_a_paused_core_as_a_whole() {
     let server = Server::start(2, &[]);
     let (mut paused, mut other) = (server.core(1), server.client());
-    for write in
-        ["MSET b 1 a 1", r#"EVAL "redis.call('set', 'b', 1) return redis.call('set', 'a' .. '', 1)" 0"#]
-    {
+    for write in [
+        "MSET b 1 a 1",
+        r#"EVAL "redis.call('set', 'b', 1) return redis.call('set', string.lower('a'), 1)" 0"#,
+    ] {
         let mut client = server.client_on(0);
         expect(&mut paused, "CLIENT PAUSE 100000 WRITE", "+OK");
         send(&mut client, write);

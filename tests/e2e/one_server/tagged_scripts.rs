@@ -10,8 +10,7 @@ use super::{Server, expect, next, send};
 pub(super) const TAGGED: [&str; 4] = ["--ingress-parallel-scripts", "tagged", "--appendonly", "yes"];
 
 /// Counts its declared key, works for `ARGV[2]` rounds, and counts the key that begins with `ARGV[1]`.
-pub(super) const COUNT: &str =
-    "redis.call('INCR', KEYS[1]) for _ = 1, ARGV[2] do end return redis.call('INCR', ARGV[1] .. 'built')";
+pub(super) const COUNT: &str = "redis.call('INCR', KEYS[1]) for _ = 1, ARGV[2] do end return redis.call('INCR', ARGV[1]:sub(1) .. 'built')";
 
 #[test]
 fn a_script_takes_the_lock_only_once_it_has_left_its_tag() {
@@ -45,7 +44,7 @@ fn subcommands_on_keys_and_a_plain_sort_take_no_lock() {
     let server = Server::start(4, &TAGGED);
     let client = &mut server.client_on(1);
     let before = lock_count(client);
-    for key in ["KEYS[1]", "KEYS[1] .. 'built'"] {
+    for key in ["KEYS[1]", "KEYS[1]:sub(1) .. 'built'"] {
         let script = format!(
             "redis.call('SORT', {key}, 'ALPHA') redis.call('XGROUP', 'CREATE', {key}, 'g', '$', 'MKSTREAM') \
              return {{#redis.call('XINFO', 'GROUPS', {key}), redis.call('OBJECT', 'ENCODING', {key})}}"
@@ -83,7 +82,7 @@ fn scripts_that_need_the_tags_of_each_other_all_run_to_their_ends() {
 fn an_endless_script_keeps_only_its_own_cores_busy_and_can_be_killed() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
     let (mut caller, mut other) = (server.client_on(0), server.client_on(1));
-    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+    for (key, keys) in [("KEYS[1]:sub(1) .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
         let sha =
             caller.call(&["SCRIPT", "LOAD", &format!("while true do redis.call('GET', {key}) end")]).text();
         send(&mut caller, &format!("EVALSHA {sha} {keys}"));
@@ -110,7 +109,7 @@ pub(super) fn beside_endless_script(before: impl FnOnce(&Server)) -> (Server, [C
 #[test]
 fn a_script_that_leaves_its_tag_before_its_first_write_does_not_wait_for_an_endless_one() {
     let (_server, [_caller, mut other]) = beside_endless_script(|_| ());
-    let script = "redis.pcall('INCR', ARGV[1] .. 'built') return redis.call('INCR', KEYS[1])";
+    let script = "redis.pcall('INCR', ARGV[1]:sub(1) .. 'built') return redis.call('INCR', KEYS[1])";
     expect(&mut other, &format!("EVAL \"{script}\" 1 {{d}}n {{a}}"), "-BUSY");
     expect(&mut other, "EXISTS {a}built {d}n", ":0");
 }
@@ -161,7 +160,8 @@ fn a_pipeline_gets_no_busy_from_its_own_script() {
 #[test]
 fn commands_without_keys_do_not_overtake_the_script_of_their_pipeline() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "1"]].concat());
-    let script = "EVAL \"for _ = 1, 3000000 do end return redis.call('INCR', KEYS[1] .. 'built')\" 1 {a}n";
+    let script =
+        "EVAL \"for _ = 1, 3000000 do end return redis.call('INCR', KEYS[1]:sub(1) .. 'built')\" 1 {a}n";
     let commands = [("SCRIPT KILL", "-NOTBUSY"), ("FUNCTION KILL", "-NOTBUSY"), ("SCRIPT EXISTS 0", "*[:0]")];
     for (count, (command, reply)) in (1..).zip(commands) {
         let client = &mut server.client_on(0);
@@ -175,7 +175,7 @@ fn commands_without_keys_do_not_overtake_the_script_of_their_pipeline() {
 fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
     let [mut caller, mut operator, mut other] = [0, 1, 1].map(|core| server.client_on(core));
-    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+    for (key, keys) in [("KEYS[1]:sub(1) .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
         let (mut victim, sha) = (server.client_on(1), other.call(&["SCRIPT", "LOAD", "return 1"]).text());
         let kill = format!("CLIENT KILL ID {}", &victim.line("CLIENT ID").to_string()[1..]);
         for (command, reply) in [("SCRIPT FLUSH", "+OK"), (&kill, ":1")] {
@@ -196,7 +196,7 @@ fn a_command_that_has_changed_the_other_cores_waits_for_the_busy_one() {
 fn no_pause_keeps_an_endless_script_from_being_killed() {
     let server = Server::start(4, &[&TAGGED[..], &["--busy-reply-threshold", "10"]].concat());
     let [mut caller, mut operator] = [0, 1].map(|core| server.client_on(core));
-    for (key, keys) in [("KEYS[1] .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
+    for (key, keys) in [("KEYS[1]:sub(1) .. 'built'", "1 {a}n"), ("KEYS[1]", "2 a b")] {
         send(&mut caller, &format!("EVAL \"while true do redis.call('GET', {key}) end\" {keys}"));
         wait_until("the script is slow", || operator.line("GET a").text().starts_with("BUSY"));
         expect(&mut operator, "CLIENT PAUSE 600000", "-BUSY");
@@ -324,7 +324,7 @@ fn administrative_commands_do_not_overtake_a_script() {
 
 #[test]
 fn the_flags_of_a_script_count_on_a_core_that_has_not_run_it() {
-    for (core, key) in [(0, "KEYS[1]"), (1, "KEYS[1] .. ''")] {
+    for (core, key) in [(0, "KEYS[1]"), (1, "KEYS[1]:sub(1)")] {
         let (server, script) = (Server::start(2, &[]), format!("#!lua\nreturn redis.call('EXISTS', {key})"));
         let mut client = server.client_on(0);
         let sha = client.call(&["EVAL", "return redis.sha1hex(ARGV[1])", "0", &script]).text();

@@ -13,7 +13,7 @@ const ACCOUNTS: [&str; 6] = ["a", "b", "c", "d", "{b}saving", "f"];
 
 /// It declares no keys, so it finds each core in the middle of its work.
 const SCRIPT: &str =
-    r#"EVAL "redis.call('decrby', ARGV[1], 7) return redis.call('incrby', ARGV[2] .. '', 7)" 0"#;
+    r#"EVAL "redis.call('decrby', ARGV[1], 7) return redis.call('incrby', ARGV[2]:sub(1), 7)" 0"#;
 
 fn check_sum(client: &mut Client) {
     let reply = client.call(&[&["MGET"], &ACCOUNTS[..]].concat());

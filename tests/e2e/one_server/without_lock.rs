@@ -326,7 +326,7 @@ fn a_serialized_script_holds_up_only_the_cores_that_it_has_used() {
         "EVAL \"redis.call('SET', 'c', 1) redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 0",
     );
     wait_until("the script has the lock", || server.process.log().contains("it has begun"));
-    send(&mut next_script, "EVAL \"return redis.call('GET', 'a' .. '')\" 0");
+    send(&mut next_script, "EVAL \"return redis.call('GET', string.lower('a'))\" 0");
     send(&mut late, "LMOVE a c LEFT LEFT");
     for _ in 0..20 {
         expect(&mut client, "RPUSH d job;LMOVE d a LEFT LEFT", "job");
@@ -347,7 +347,7 @@ fn a_migration_or_a_pause_makes_no_script_wait_for_an_unrelated_core() {
     send(&mut stalled, "EVAL \"redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 1 a");
     wait_until("the core is stalled", || server.process.log().contains("it has begun"));
     expect(&mut client, &format!("EVALSHA {:040} 1 c", 0), "-NOSCRIPT");
-    expect(&mut client, "EVAL \"return redis.call('INCR', ARGV[1] .. '')\" 0 c", ":1");
+    expect(&mut client, "EVAL \"return redis.call('INCR', ARGV[1]:sub(1))\" 0 c", ":1");
     expect(&mut paused, "CLIENT PAUSE 600000 WRITE", "+OK");
     expect(&mut client, "EVAL \"return redis.call('INCR', ARGV[1])\" 0 c", ":2");
 }

@@ -100,11 +100,10 @@ impl<'a> Reader<'_, 'a> {
         let mut call = Vec::new();
         for value in self.flatten(values)? {
             call.push(match (self.role, self.escape(value)?) {
+                (Role::Stored, argument @ (Argument::Literal(_) | Argument::Integer(_))) => argument,
                 // They may be those of an earlier call.
-                (Role::Stored, Argument::Key(_) | Argument::KeyOrUnknown(_) | Argument::Element(_)) => {
-                    Argument::Unknown
-                }
-                (Role::Stored, Argument::Keys) => Argument::Unknowns,
+                (Role::Stored, Argument::Keys | Argument::Unknowns) => Argument::Unknowns,
+                (Role::Stored, _) => Argument::Unknown,
                 (_, argument) => argument,
             });
         }

@@ -7,6 +7,7 @@
 //! follow, and all loops but a single level of them over KEYS or ARGV.
 
 mod functions;
+mod joined;
 mod lists;
 mod records;
 #[cfg(test)]
@@ -21,7 +22,7 @@ use tokens::Token::{self, End, Number, Symbol, Text, Word};
 use values::{Site, Table, UNKNOWN, UNKNOWNS, Value};
 
 /// An argument of `redis.call`, the name of the command included.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Argument<'a> {
     /// This string.
     Literal(&'a [u8]),
@@ -35,6 +36,8 @@ pub enum Argument<'a> {
     Keys,
     /// The element of ARGV with this number, from 1.
     Element(u32),
+    /// The string with this index in [`Outline::joined`].
+    Joined(usize),
     /// Any one value.
     Unknown,
     /// Any number of any values. Only the last argument can be that.
@@ -42,11 +45,14 @@ pub enum Argument<'a> {
 }
 
 /// What the text of a script shows.
+#[derive(Default)]
 pub struct Outline<'a> {
     /// The arguments of each call of `redis.call` and `redis.pcall`.
     pub calls: Vec<Vec<Argument<'a>>>,
     /// The indexes of those whose reply is thrown away.
     pub discarded: Vec<usize>,
+    /// The parts of joined strings: literals, and numbered elements of KEYS and ARGV.
+    pub joined: Vec<Vec<Argument<'a>>>,
     /// It runs no longer than a transaction of as many commands.
     pub ends_soon: bool,
 }
@@ -70,7 +76,7 @@ fn read_tokens<'a>(
     is_thorough: bool,
 ) -> Option<Outline<'a>> {
     let (mut widened, mut fuel) = (BTreeMap::new(), (tokens.len() + 1) * READINGS_MAX);
-    let mut records = BTreeSet::new();
+    let (mut records, mut joined) = (BTreeSet::new(), joined::Strings::default());
     loop {
         let mut reader = Reader {
             rest: tokens,
@@ -79,6 +85,7 @@ fn read_tokens<'a>(
             role: if function.is_some() { Role::Loading } else { Role::Called },
             fuel: fuel.checked_sub(tokens.len())?,
             widened,
+            joined,
             records: records.clone(),
             ..Reader::default()
         };
@@ -89,10 +96,10 @@ fn read_tokens<'a>(
             // It took the new records for unknown tables, and so has widened too much.
             reader.widened.clear();
         } else if !reader.has_widened {
-            let Reader { calls, discarded, may_last, .. } = reader;
-            return Some(Outline { calls, discarded, ends_soon: !may_last });
+            let Reader { calls, discarded, joined, may_last, .. } = reader;
+            return Some(Outline { calls, discarded, joined: joined.parts, ends_soon: !may_last });
         }
-        (widened, records, fuel) = (reader.widened, reader.records, reader.fuel);
+        (widened, records, joined, fuel) = (reader.widened, reader.records, reader.joined, reader.fuel);
     }
 }
 
@@ -123,7 +130,7 @@ enum Target<'a> {
 const NO_VALUES: [&str; 10] =
     ["end", "else", "elseif", "until", "_G", "getfenv", "setfenv", "load", "loadstring", "coroutine"];
 
-const OPERATORS: [&str; 11] = ["+", "-", "*", "/", "%", "^", "..", "<", "<=", ">", ">="];
+const OPERATORS: [&str; 10] = ["+", "-", "*", "/", "%", "^", "<", "<=", ">", ">="];
 
 /// Each method reads one part of the grammar, and returns `None` to give up.
 #[derive(Default)]
@@ -137,7 +144,8 @@ struct Reader<'t, 'a> {
     /// The closures that may be called from anywhere, and are still to be read.
     escaped: Vec<usize>,
     lists: Vec<Vec<Value<'a>>>,
-    /// It follows records, and the results of functions.
+    joined: joined::Strings<'a>,
+    /// It follows records, joined strings and the results of functions.
     is_thorough: bool,
     /// The tables that begin empty and have turned out to be records.
     records: BTreeSet<Site>,
@@ -340,8 +348,8 @@ impl<'a> Reader<'_, 'a> {
         Some(value)
     }
 
-    /// The result of `and` is its second operand, or else nil or false. The other operators bind more tightly, and their
-    /// result is unknown.
+    /// The result of `and` is its second operand, or else nil or false. The other operators bind more tightly. Only `..` has a
+    /// known result, and none beside any of them, so their order does not matter.
     fn conjunction(&mut self) -> Option<Value<'a>> {
         let mut value = self.operand()?;
         loop {
@@ -351,6 +359,9 @@ impl<'a> Reader<'_, 'a> {
                 // A metamethod for this must be in the metatables of both.
                 let other = self.operand()?;
                 self.apply(Value::Inspect, &[value, other])?
+            } else if self.skip(Symbol("..")) {
+                let other = self.operand()?;
+                self.concatenate(value, other)?
             } else if OPERATORS.iter().any(|operator| self.skip(Symbol(operator))) {
                 let other = self.operand()?;
                 self.escape_all(&[value, other])?

@@ -1,13 +1,19 @@
 //! Tests of what is read from scripts. `K` is a key, `?` any value, and `*` after one of them any number of those.
 
-use super::{Argument, read};
+use super::{Argument, Outline, read};
 
 fn outline(code: &str) -> Option<String> {
     outline_of(code, None)
 }
 
 fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
+    let outline = read(code.as_bytes(), function)?;
+    Some(Vec::from_iter(outline.calls.iter().map(|call| words(call, &outline).join(" "))).join("; "))
+}
+
+fn words(arguments: &[Argument<'_>], outline: &Outline<'_>) -> Vec<String> {
     let word = |argument: &Argument<'_>| match argument {
+        Argument::Joined(index) => words(&outline.joined[*index], outline).join("+"),
         Argument::Literal(text) => String::from_utf8_lossy(text).into_owned(),
         Argument::Integer(number) => number.to_string(),
         Argument::Key(_) => "K".into(),
@@ -17,8 +23,31 @@ fn outline_of(code: &str, function: Option<&str>) -> Option<String> {
         Argument::Unknown => "?".into(),
         Argument::Unknowns => "?*".into(),
     };
-    let line = |call: &Vec<Argument<'_>>| Vec::from_iter(call.iter().map(word)).join(" ");
-    Some(Vec::from_iter(read(code.as_bytes(), function)?.calls.iter().map(line)).join("; "))
+    arguments.iter().map(word).collect()
+}
+
+#[test]
+fn a_joined_string_is_known_if_all_its_parts_are() {
+    for (before, name, expected) in [
+        ("", "KEYS[1] .. ':x'", "K+:x"),
+        ("local prefix = 'a' .. KEYS[1]", "ARGV[1] and prefix .. (':' .. ARGV[2])", "a+K+:+ARGV2"),
+        ("local function name(id) return ARGV[1] .. id end", "name(ARGV[2])", "ARGV1+ARGV2"),
+        ("local k if ARGV[1] then k = KEYS[1] .. 'x' end", "k", "K+x"),
+        ("local k = KEYS[1] .. 'x' if ARGV[1] then k = KEYS[2] .. 'x' end", "k", "?"),
+        ("ARGV[1] = 'y'", "'x' .. ARGV[1]", "?"),
+        ("table.remove(KEYS, 1)", "'x' .. KEYS[1]", "?"),
+        ("", "'x' .. ARGV[1] + 1", "?"),
+        ("", "1 + ARGV[1] .. 'x'", "?"),
+        ("", "#ARGV[1] .. 'x'", "?"),
+        ("", "ARGV[1] or 'x' .. ARGV[2]", "?"),
+        ("", "'x' .. tostring(ARGV[1])", "?"),
+    ] {
+        let code = format!("{before} redis.call('get', {name})");
+        assert_eq!(outline(&code), Some(format!("get {expected}")), "{code}");
+    }
+    let branching =
+        "local function f(n) f(n .. 'a') f(n .. 'b') f(n .. 'c') end f('') redis.call('get', KEYS[1])";
+    assert_eq!(outline(branching).as_deref(), Some("get K"));
 }
 
 #[test]
@@ -100,7 +129,6 @@ fn only_a_call_that_is_a_whole_statement_throws_its_reply_away() {
 #[test]
 fn what_only_looks_like_a_key_is_none() {
     for code in [
-        "redis.call('get', KEYS[1] .. ':x')",
         "redis.call('get', ARGV[1] and KEYS[2] or 'x')",
         "local _, key = assert(KEYS[1], 'x') redis.call('get', key)",
         "redis.call('get', tostring(ARGV[1] and KEYS[1]))",
@@ -125,7 +153,6 @@ fn what_only_looks_like_a_key_is_none() {
         "local key = KEYS[1] local function f() key = 'x' end f() redis.call('get', key)",
         "for _, key in ipairs(KEYS) do key = 'x' redis.call('get', key) end",
         "redis.call('get', ARGV[1] or ARGV[2] and KEYS[1])",
-        "redis.call('get', ARGV[1] and 'x' .. KEYS[1])",
         "local t = {KEYS[1], 'x'} redis.call('get', t[2])",
         "local t = {KEYS[1]} local u = t u.a = 'x' redis.call('get', t.a)",
         "local function f() return 1, 'x' end local _, key = f() redis.call('get', key or KEYS[1])",
@@ -321,6 +348,8 @@ fn what_a_library_keeps_between_calls_is_no_key() {
         ("kept = kept or keys[1] redis.call('get', kept)", ""),
         ("kept = kept or keys redis.call('get', kept[1])", ""),
         ("kept = kept or function() redis.call('get', keys[1]) end kept()", ""),
+        ("kept = kept or keys[1] .. 'x' redis.call('get', kept)", ""),
+        ("kept = kept or function() redis.call('get', keys[1] .. 'x') end kept()", ""),
         ("table.insert(all, keys[1]) redis.call('get', all[1])", ""),
         ("local t = {} t[1] = keys[1] kept = kept or t redis.call('get', kept[1])", ""),
         ("if keys[2] then all.key = keys[1] end redis.call('get', all.key)", ""),

@@ -84,7 +84,7 @@ impl Shared {
     }
 
     /// The cores on which a message to `channel` may have subscribers.
-    pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> {
+    pub fn subscribers(&self, channel: &[u8]) -> impl Iterator<Item = u16> + use<> {
         self.directory.cores_for(channel).into_iter()
     }
 }

@@ -16,7 +16,7 @@ use scripting::Flags;
 use crate::scripts::Scripting;
 use crate::scripts::prepare::{Code, has_sha, is_function};
 use crate::scripts::reach::common_tag;
-use crate::scripts::summary::{Source, Summary};
+use crate::scripts::summary::{Name, Source, Summary};
 
 /// What is known of the keys of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum ScriptKeys {
     Counting,
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
-    /// It also uses literal keys or elements of ARGV that it does not declare; see [`KnownCall::named_keys`].
+    /// It also uses keys that it does not declare, but that its text and its arguments name; see [`KnownCall::named_keys`].
     Named,
     Unknown,
 }
@@ -42,13 +42,13 @@ pub struct KnownCall<'a> {
 }
 
 impl KnownCall<'_> {
-    /// The literal keys and the elements of ARGV that it may use as keys.
-    pub fn named_keys(&self) -> impl Iterator<Item = &[u8]> {
+    /// The keys that are literals, elements of ARGV, or joined from these and KEYS.
+    pub fn named_keys(&self) -> impl Iterator<Item = Name<'_>> {
         Summary::of(self.code.text()).named_keys(self.tables)
     }
 
     /// The known channels whose receivers it may count.
-    pub fn counted_channels(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn counted_channels(&self) -> impl Iterator<Item = Name<'_>> {
         let channels = Summary::of(self.code.text()).counted_channels(self.tables[1]);
         channels.filter_map(|channel| channel.names(self.tables)).flatten()
     }
@@ -85,10 +85,13 @@ impl Scripting {
     /// The same for an EVALSHA whose script only siblings have.
     pub fn fetch(&mut self, command: CommandRef, args: &Args<'_>) -> bool {
         let text = || self.catalogs.iter().find_map(|catalog| catalog.text_of(args[1]));
-        has_sha(command)
-            && !self.engine.is_running()
-            && self.engine.script_of_sha(args[1]).is_none()
+        self.lacks_script(command, args)
             && text().is_some_and(|text| self.engine.load_script(&text, false).is_ok())
+    }
+
+    /// Whether a call is an EVALSHA of a script that this core does not have.
+    pub fn lacks_script(&self, command: CommandRef, args: &Args<'_>) -> bool {
+        has_sha(command) && !self.engine.is_running() && self.engine.script_of_sha(args[1]).is_none()
     }
 
     /// Whether this core has the scripts with these digests.
@@ -108,14 +111,17 @@ impl Scripting {
                 Source::Declared(_) => true,
                 _ => source
                     .names([keys, argv])
-                    .map_or(source.is_message(argv), |all| all.into_iter().all(is_allowed)),
+                    .map_or(source.is_message(argv), |all| all.iter().all(|name| is_allowed(name))),
             };
             summary.patterns.is_empty() && summary.keys.iter().all(|(source, _)| allows(source))
         };
         // Some clients declare the keys, but have the script read them from ARGV.
         let declares_all = || has_only(&|key| keys.contains(&key));
-        let gets_keys =
-            !keys.is_empty() || summary.keys.iter().any(|(source, _)| matches!(source, Source::Element(_)));
+        let gets_keys = !keys.is_empty()
+            || summary
+                .keys
+                .iter()
+                .any(|(source, _)| matches!(source, Source::Element(_) | Source::Joined(_)));
         match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
             _ if !summary.stays_with_keys || !gets_keys && !summary.ends_soon => ScriptKeys::Unknown,
@@ -184,8 +190,8 @@ fn has_one_tag(summary: &Summary, keys: &[&[u8]], argv: &[&[u8]]) -> bool {
     let mut patterns = summary.patterns.iter().filter_map(|pattern| pattern.names([keys, argv])).flatten();
     // An empty argument stands for a key that this call does not need.
     let mut named = summary.named_keys([keys, argv]).filter(|key| !key.is_empty());
-    common_tag(keys).is_some_and(|tag| named.all(|key| hash_tag(key) == tag))
-        && patterns.all(|pattern| pattern_slot(pattern) == Some(key_slot(keys[0])))
+    common_tag(keys).is_some_and(|tag| named.all(|key| hash_tag(&key) == tag))
+        && patterns.all(|pattern| pattern_slot(&pattern) == Some(key_slot(keys[0])))
 }
 
 #[cfg(test)]
@@ -275,7 +281,13 @@ mod tests {
             ("return redis.call(ARGV[1], KEYS[1], 'text')", "PUBLISH", ScriptKeys::Counting),
             ("return redis.call(ARGV[1], 'other', 'text')", "SET", ScriptKeys::Unknown),
             ("return redis.call('publish', KEYS[1], 'text')", "", ScriptKeys::Counting),
-            ("return redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Unknown),
+            ("return redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Counting),
+            ("return redis.call('publish', KEYS[1]:upper(), 'text')", "", ScriptKeys::Unknown),
+            ("redis.call('incr', KEYS[1] .. ARGV[1])", "", ScriptKeys::Declared),
+            ("redis.call('incr', KEYS[1] .. ARGV[1])", "b", ScriptKeys::Named),
+            ("redis.call('incr', ARGV[1] .. KEYS[1])", "b", ScriptKeys::Unknown),
+            ("redis.call('incr', KEYS[1] .. ARGV[2])", "b", ScriptKeys::Declared),
+            ("redis.call('incr', KEYS[1] .. ARGV[1])", &"b".repeat(4096), ScriptKeys::Unknown),
             ("return redis.call('publish', 'news', redis.call('get', 'b'))", "", ScriptKeys::Unknown),
             ("while redis.call('publish', KEYS[1], 'text') == 0 do end", "", ScriptKeys::Unknown),
             ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),

@@ -37,7 +37,6 @@ pub struct Reach {
     is_cross_core: bool,
     /// `ingress-parallel-scripts` is `tagged`.
     expects_tags: bool,
-    /// Some of the slots are only assumed.
     is_assumed: bool,
 }
 
@@ -100,8 +99,10 @@ impl Reach {
         let has_tags = keys.iter().all(|key| has_tag(key)) || self.expects_tags && common_tag(keys).is_some();
         let stays = !is_free && (!self.is_cross_core || has_tags);
         for &(ref source, usage) in &Summary::of(code.text()).keys {
-            if let Some(names) = source.names([keys, rest]) {
-                for key in names {
+            // A joined name may be that of a branch which does not run, and must not get a request with hash tags refused.
+            let is_assumed = stays && matches!(source, Source::Joined(_));
+            if let Some(names) = source.names([keys, rest]).filter(|_| !is_assumed) {
+                for key in names.iter().map(|name| &**name) {
                     self.add_key(key, !matches!(source, Source::Declared(_)) && !keys.contains(&key), usage);
                 }
                 continue;
@@ -140,6 +141,11 @@ impl Reach {
             is_undeclared: true,
             usage: Usage { joins: false, ..usage },
         });
+    }
+
+    /// Whether some of the slots are only assumed.
+    pub fn is_assumed(&self) -> bool {
+        self.is_assumed
     }
 
     /// The slots that it can write, with `None` for any slot.

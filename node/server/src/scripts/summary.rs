@@ -1,11 +1,17 @@
 //! Which keys a script can use, by its text (`scripting::outline`) and the rows of the commands that it calls.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Keyword, Run, ServerCommand};
 use scripting::{Argument, Outline, Text};
+use smallvec::SmallVec;
 
-use crate::mesh::frame::Words;
+/// A longer joined name counts as unknown, so that a branch which does not run cannot cost much.
+const JOINED_MAX: usize = 4096;
+
+pub type Name<'a> = Cow<'a, [u8]>;
+type Names<'a> = SmallVec<[Name<'a>; 2]>;
 
 /// Where a script gets the name of a key or a channel.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +23,8 @@ pub(super) enum Source {
     Literal(Vec<u8>),
     /// The element of ARGV with this number, from 1.
     Element(u32),
+    /// It is joined from these parts, each of which is one string.
+    Joined(Vec<Source>),
     Unknown,
     /// That element of ARGV is the name of the command. It may be PUBLISH, which has no key. If its first argument is
     /// an element of KEYS, the number of that one follows.
@@ -28,30 +36,45 @@ pub(super) enum Source {
 }
 
 impl Source {
-    fn of(argument: &Argument<'_>) -> Source {
+    fn of(argument: &Argument<'_>, joined: &[Vec<Argument<'_>>]) -> Source {
         match argument {
             Argument::Key(number) => Source::Declared(*number),
             Argument::KeyOrUnknown(number) => Source::IfDeclared(*number),
             Argument::Keys => Source::Declared(None),
             Argument::Literal(key) => Source::Literal(key.to_vec()),
             Argument::Element(number) => Source::Element(*number),
+            Argument::Joined(index) => match joined.get(*index).map(Vec::as_slice) {
+                // Job queues pass a prefix in ARGV. Their other scripts are serialized anyway, and a mix of both ways costs more.
+                None | Some([Argument::Element(_), ..]) => Source::Unknown,
+                Some(parts) => Source::Joined(parts.iter().map(|part| Source::of(part, &[])).collect()),
+            },
             Argument::Integer(_) | Argument::Unknown | Argument::Unknowns => Source::Unknown,
         }
     }
 
     /// The names that it can stand for in a call with these KEYS and ARGV, if they are known.
-    pub(super) fn names<'a>(&'a self, [keys, argv]: [&[&'a [u8]]; 2]) -> Option<Words<'a>> {
-        let element =
-            |table: &[&'a [u8]], number: u32| Words::from_iter(table.get(number as usize - 1).copied());
+    pub(super) fn names<'a>(&'a self, [keys, argv]: [&[&'a [u8]]; 2]) -> Option<Names<'a>> {
+        let element = |table: &[&'a [u8]], number: u32| {
+            Names::from_iter(table.get(number as usize - 1).map(|name| Name::from(*name)))
+        };
         Some(match self {
-            Source::Declared(None) => Words::from_slice(keys),
+            Source::Declared(None) => keys.iter().map(|key| Name::from(*key)).collect(),
             Source::Declared(Some(number)) => element(keys, *number),
             Source::IfDeclared(number) if *number as usize <= keys.len() => element(keys, *number),
             Source::OfCommand(name, Some(key)) if has_one_key(argv.get(*name as usize - 1)?) => {
                 element(keys, *key)
             }
             Source::Element(number) => element(argv, *number),
-            Source::Literal(name) => Words::from_slice(&[name]),
+            Source::Literal(name) => Names::from_iter([name.into()]),
+            Source::Joined(parts) => {
+                let mut name = Vec::with_capacity(64);
+                for part in parts {
+                    // The script fails if it joins nil.
+                    let Some(text) = part.names([keys, argv])?.pop() else { return Some(Names::new()) };
+                    (name.len() + text.len() <= JOINED_MAX).then(|| name.extend_from_slice(&text))?;
+                }
+                Names::from_iter([name.into()])
+            }
             _ => return None,
         })
     }
@@ -100,17 +123,24 @@ pub(super) struct Summary {
 impl Summary {
     pub fn of(text: &Text) -> &Summary {
         text.summary(|outline| {
-            let unknown =
-                || Outline { calls: vec![vec![Argument::Unknowns]], discarded: vec![], ends_soon: false };
-            let Outline { calls, discarded, ends_soon } = outline.unwrap_or_else(unknown);
-            let mut summary = Summary { ends_soon, stays_with_keys: true, ..Summary::default() };
-            for (at, call) in calls.iter().enumerate() {
-                summary.add(call, discarded.binary_search(&at).is_ok());
-            }
-            summary.declares_keys = summary.patterns.is_empty()
-                && summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
-            summary
+            let outline = outline
+                .unwrap_or_else(|| Outline { calls: vec![vec![Argument::Unknowns]], ..Outline::default() });
+            let summary = Summary::new(&outline, &outline.joined);
+            // Beside an unknown key, joined names prove nothing. Those of a branch that does not run could even seem to leave its tag.
+            let has_unknown = summary.keys.iter().any(|(source, _)| *source == Source::Unknown);
+            if has_unknown { Summary::new(&outline, &[]) } else { summary }
         })
+    }
+
+    fn new(outline: &Outline<'_>, joined: &[Vec<Argument<'_>>]) -> Summary {
+        let mut summary =
+            Summary { ends_soon: outline.ends_soon, stays_with_keys: true, ..Summary::default() };
+        for (at, call) in outline.calls.iter().enumerate() {
+            summary.add(call, outline.discarded.binary_search(&at).is_ok(), joined);
+        }
+        summary.declares_keys = summary.patterns.is_empty()
+            && summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
+        summary
     }
 
     /// See `scripts::confined`. The commands of a pipeline run side by side, which would reorder their messages.
@@ -118,8 +148,8 @@ impl Summary {
         self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes
     }
 
-    /// The literal keys and the elements of ARGV that a call with these KEYS and ARGV may use as keys.
-    pub(super) fn named_keys<'a>(&'a self, tables: [&'a [&'a [u8]]; 2]) -> impl Iterator<Item = &'a [u8]> {
+    /// The known keys that a call with these KEYS and ARGV may use without taking them from KEYS.
+    pub(super) fn named_keys<'a>(&'a self, tables: [&'a [&'a [u8]]; 2]) -> impl Iterator<Item = Name<'a>> {
         let named = self.keys.iter().filter(|(source, _)| !matches!(source, Source::Declared(_)));
         named.filter_map(move |(source, _)| source.names(tables)).flatten()
     }
@@ -131,13 +161,14 @@ impl Summary {
         counted.map(|(channel, _)| channel)
     }
 
-    fn add(&mut self, call: &[Argument<'_>], is_discarded: bool) {
+    fn add(&mut self, call: &[Argument<'_>], is_discarded: bool, joined: &[Vec<Argument<'_>>]) {
+        let source_of = |argument: &Argument<'_>| Source::of(argument, joined);
         if !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name)) {
             self.publishes = true;
             self.counts_receivers |= !is_discarded;
         }
         let counted =
-            |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, Source::of), command));
+            |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, source_of), command));
         let name = match call.first() {
             Some(Argument::Literal(name)) if is_publish(name) => return self.counted.extend(counted(None)),
             Some(Argument::Literal(name)) => name,
@@ -153,7 +184,7 @@ impl Summary {
             _ => command,
         });
         if command.is_some_and(|command| command.name == "keys") {
-            return self.patterns.extend(call.get(1).map(Source::of));
+            return self.patterns.extend(call.get(1).map(source_of));
         }
         self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
         let Some(command) = command else { return };
@@ -175,7 +206,7 @@ impl Summary {
                     joins: matches!(row.cross_core, CrossCore::Lend(_)),
                     crosses_databases: row.name == "move" || row.name == "copy" && call.len() > 4,
                 };
-                self.keys.extend(sources(spec, call).into_iter().map(|source| (source, usage)));
+                self.keys.extend(keys_of(spec, call).iter().map(|key| (source_of(key), usage)));
             }
         }
     }
@@ -273,16 +304,16 @@ fn places(spec: &KeySpec, call: &[Argument<'_>]) -> Option<(usize, usize, usize)
 }
 
 /// The arguments that `spec` may take for keys.
-fn sources(spec: &KeySpec, call: &[Argument<'_>]) -> Vec<Source> {
+fn keys_of<'a>(spec: &KeySpec, call: &[Argument<'a>]) -> Vec<Argument<'a>> {
     if let Begin::Value(keyword, _) = spec.begin
         && let Some(values) = values_of(keyword, call)
     {
-        return values.iter().map(Source::of).collect();
+        return values;
     }
-    let Some((first, end, step)) = places(spec, call) else { return vec![Source::Unknown] };
+    let Some((first, end, step)) = places(spec, call) else { return vec![Argument::Unknown] };
     let is_key = |at: &usize| {
         matches!(call[*at], Argument::Keys | Argument::Unknowns)
             || *at >= first && (at - first).is_multiple_of(step)
     };
-    (0..call.len()).take_while(|at| *at <= end).filter(is_key).map(|at| Source::of(&call[at])).collect()
+    (0..call.len()).take_while(|at| *at <= end).filter(is_key).map(|at| call[at]).collect()
 }

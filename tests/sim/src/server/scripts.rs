@@ -15,7 +15,7 @@ const ANNOUNCE: &str = "if ARGV[2]:match('{.*}') ~= ARGV[3]:match('{.*}') then \
                         redis.log(redis.LOG_WARNING, 'write ' .. table.concat(ARGV, ' ', 5):match('%d+:') .. ' next tag') end";
 
 /// The ways to name the two keys, by how many of them are declared.
-const KEYS: [[&str; 2]; 3] = [["ARGV[2]", "ARGV[3]"], ["KEYS[1]", "ARGV[3]"], ["KEYS[1]", "KEYS[2]"]];
+const KEYS: [[&str; 2]; 3] = [["ARGV[2]", "'' .. ARGV[3]"], ["KEYS[1]", "ARGV[3]"], ["KEYS[1]", "KEYS[2]"]];
 
 /// A script that adds an element to two keys. Its arguments are the microseconds to compute, the keys in case they are not
 /// declared, and the command without its key.

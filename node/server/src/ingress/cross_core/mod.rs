@@ -228,9 +228,9 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
         CoreSet::from_iter(keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]));
     match script.and_then(|keys| Some((keys, core.scripting.known_call(command, args)?))) {
         Some((ScriptKeys::Counting, call)) => {
-            cores.extend(call.counted_channels().flat_map(|name| core.shared.subscribers(name)))
+            cores.extend(call.counted_channels().flat_map(|name| core.shared.subscribers(&name)))
         }
-        Some((ScriptKeys::Named, call)) => cores.extend(call.named_keys().filter_map(owner_of)),
+        Some((ScriptKeys::Named, call)) => cores.extend(call.named_keys().filter_map(|key| owner_of(&key))),
         _ => {}
     }
     let is_brief = matches!(script, None | Some(ScriptKeys::Confined | ScriptKeys::Counting));

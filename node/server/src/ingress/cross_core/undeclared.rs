@@ -40,7 +40,7 @@ pub(super) fn reserve_slots(
             let keys = core.scripting.keys_of(core.env.config(), command, args);
             let call = core.scripting.known_call(command, args);
             if let (ScriptKeys::Named, Some(call)) = (keys, &call) {
-                slots.extend(call.named_keys().map(key_slot));
+                slots.extend(call.named_keys().map(|key| key_slot(&key)));
             }
             has_named |= keys == ScriptKeys::Named;
             has_tagged |= keys == ScriptKeys::Tagged;

@@ -88,6 +88,10 @@ fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResu
         probe::mark(Mark::TransactionOnSeveralSlotsIsRefused);
         return Err(SEVERAL_SLOTS);
     }
+    // If that assumption turns out wrong, all cores must report it. The request begins again with the lock on them.
+    if allows_one_slot && reach.is_assumed() && !core.coordinator.require_all() {
+        return Err(route::TRY_AGAIN);
+    }
     let core_of = |slot| route::serving_core(&core.cluster, core.env.index(), slot);
     if lacks_slots && reach.undeclared_slots().any(|slot| slot.and_then(core_of).is_none()) {
         return Err(KEYS_ELSEWHERE);
