@@ -12,6 +12,7 @@ use crate::client::transaction::Transaction;
 use crate::cluster_node::standalone;
 use crate::command::Obstacle;
 use crate::core::Core;
+use crate::exec::admission;
 use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled};
 use crate::ingress::fan_out::{plan_of_request, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
@@ -113,7 +114,7 @@ pub fn review_path(
     let is_fetched = core.scripting.fetch(command, args);
     let is_new =
         path == Path::AnyCore && (is_fetched || !client.in_multi() && core.scripting.learn(command, args));
-    if is_new && path_of(core, client, command, args, keys) != Path::AnyCore { Path::Owner } else { path }
+    if is_new { path_of(core, client, command, args, keys) } else { path }
 }
 
 #[inline(always)]
@@ -246,11 +247,22 @@ fn may_span_cores(core: &Core, client: &Client, command: CommandRef, args: &Args
         (_, CrossCore::Exec) => client
             .transaction()
             .is_some_and(|transaction| needs_more_than_own_slot(core, client, transaction)),
-        (_, CrossCore::Script) => true,
+        (_, CrossCore::Script) => !gets_no_script(core, command, args),
         _ if queued::is_message(command) => queued::has_publisher(core, command, args),
         (Run::Server(_), _) => command.holds_all_cores(args) || counts_moving_keys(&core.env, command),
         _ => true,
     }
+}
+
+/// Whether the reply to a call is NOSCRIPT: [`review_path`] has found its script on no core, and no other error comes first.
+fn gets_no_script(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
+    let is_served = |key: &&[u8]| cross_core::owner_of(core, key_slot(key)).is_some();
+    core.scripting.lacks_script(command, args)
+        && core.busy_script_error().is_none()
+        && !core.env.process().is_starting()
+        && cross_core::holds_nothing_back(core)
+        && !admission::refuses_commands(core)
+        && cross_core::keys_of(command, args).iter().all(is_served)
 }
 
 /// Whether a transaction runs and needs more than one slot of this core, with its watched keys and its client's last write here.
