@@ -24,6 +24,8 @@ fn pipeline(numbers: Range<usize>, ways: u64) -> (Vec<u8>, usize) {
             8 => format!("EVAL redis.call('SET',KEYS[1]:lower(),1) 1 {{{n}}}"),
             9 => format!("EVAL redis.call('SET',ARGV[1]:lower(),1) 0 {{{n}}}"),
             10 => format!("RPUSH {{{n}}} 1 2;BLPOP other{n} {{{n}}} 0"),
+            11 => format!("EVAL {SET}--{n} 1 {{{n}}}"),
+            12 => format!("EVAL redis.call('SET','{{'..ARGV[1]..'}}',1) 0 {n}"),
             _ => format!("WATCH {{{n}}};MULTI;INCR {{{n}}};EXEC"),
         };
         for line in lines.split(';') {
@@ -50,7 +52,7 @@ fn synchronous_replication_keeps_that_order_while_the_cores_have_no_replicas() {
 
 fn check_order_in_stream(server: Server) {
     let mut stream = Stream::open(&server);
-    for (round, (ways, reply)) in [(1, "ON"), (7, "ON"), (12, "ON"), (12, "OFF")].into_iter().enumerate() {
+    for (round, (ways, reply)) in [(1, "ON"), (7, "ON"), (14, "ON"), (14, "OFF")].into_iter().enumerate() {
         let (mut client, numbers) = (server.client(), round * 1000..round * 1000 + 1000);
         client.send(format!("CLIENT REPLY {reply}\r\n").as_bytes());
         client.send(&pipeline(numbers.clone(), ways).0);
@@ -71,7 +73,7 @@ fn a_crash_keeps_the_beginning_of_a_pipeline() {
     const WRITES: usize = 3000;
     for policy in ["everysec", "always"] {
         let mut server = start(&["--appendonly", "yes", "--appendfsync", policy]);
-        for (round, ways) in [1, 7, 12, 1, 7].into_iter().enumerate() {
+        for (round, ways) in [1, 7, 14, 1, 7].into_iter().enumerate() {
             let (mut client, numbers) = (server.client(), round * WRITES..(round + 1) * WRITES);
             // This core is the last to log its part.
             expect(&mut server.core(3), "DEBUG AOF-FLUSH-SLEEP 20000", "+OK");

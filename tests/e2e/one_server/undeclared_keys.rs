@@ -28,13 +28,44 @@ fn keys_in_argv_and_in_the_text_take_no_lock() {
 }
 
 #[test]
+fn keys_that_are_joined_from_the_arguments_take_no_lock() {
+    for options in [&[][..], &TAGGED] {
+        let mut server = Server::start(8, &[options, &["--appendonly", "yes"]].concat());
+        let client = &mut server.client();
+        let script = "redis.call('INCR', KEYS[1] .. ':n') return redis.call('INCR', 'job:' .. ARGV[1])";
+        for (arguments, reply) in [
+            ("1 q 7", ":1"),
+            ("1 {q} 7", ":2"),
+            ("2 {q} 1700000000 {q}", ":1"),
+            ("1 {q} {q}", ":2"),
+            ("1 q", "-ERR"),
+        ] {
+            assert_locks(client, &format!("EVAL \"{script}\" {arguments}"), reply, false);
+        }
+        server.crash_and_restart(&[]);
+        expect(&mut server.client(), "MGET q:n {q}:n job:7 job:{q}", "*[2, 3, 2, 2]");
+    }
+}
+
+#[test]
+fn a_script_that_no_core_has_takes_no_lock() {
+    let server = Server::start(4, &[]);
+    let (client, sha) = (&mut server.client(), "0".repeat(40));
+    for (keys, reply) in
+        [("0", "-NOSCRIPT"), ("1 a", "-NOSCRIPT"), ("2 a b", "-NOSCRIPT"), ("2 a", "-ERR Number")]
+    {
+        assert_locks(client, &format!("EVALSHA {sha} {keys}"), reply, false);
+    }
+}
+
+#[test]
 fn a_script_that_looks_for_keys_in_its_tag_takes_no_lock() {
     let server = Server::start(4, &TAGGED);
     let client = &mut server.client_on(1);
     expect(client, "MSET {a}1 x {a}2 x {b}1 x", "+OK");
     for (pattern, argument, reply, is_serialized) in [
-        ("ARGV[1] .. '*'", "{a}", ":2", false),
-        ("ARGV[1] .. '*'", "{", ":3", true),
+        ("ARGV[1]:sub(1) .. '*'", "{a}", ":2", false),
+        ("ARGV[1]:sub(1) .. '*'", "{", ":3", true),
         ("ARGV[1]", "{b}*", ":1", true),
         ("ARGV[1]", "{a}*", ":2", false),
     ] {
@@ -180,5 +211,10 @@ fn a_page_of_sort_needs_only_the_cores_of_its_own_elements() {
     for key in ["{b}l", "{b}z"] {
         expect(&mut client, &format!("SORT {key} BY nosort LIMIT 1 2 GET *"), "*[1, 3]");
         expect(&mut client, &format!("SORT {key} GET * GET # LIMIT 2 2 DESC BY nosort"), "*[3, c, 1, a]");
+    }
+    expect(&mut client, "SADD {b}s c d a;SORT {b}s BY nosort LIMIT 0 1 GET *", "*[3]");
+    expect(&mut client, "MULTI;SORT {b}s BY nosort LIMIT 0 1 GET *;EXEC", "*[*[1]]");
+    for key in ["{b}l", "{b}z", "{b}s"] {
+        expect(&mut client, &format!("SORT {key} ALPHA LIMIT 0 2 GET *"), "*[1, 3]");
     }
 }
