@@ -9,6 +9,9 @@ use super::{Reader, Value};
 /// A string of more parts is unknown. This ends a recursion that makes a name longer with each call.
 const PARTS_MAX: usize = 8;
 
+/// So is one with a longer literal, which a variable could bring into any number of strings.
+const LITERAL_MAX: usize = 256;
+
 /// The joined strings of a script. Equal ones have one index, in all readings.
 #[derive(Default)]
 pub(super) struct Strings<'a> {
@@ -20,6 +23,7 @@ impl<'a> Strings<'a> {
     fn parts_of(&self, value: Value<'a>) -> Option<Vec<Argument<'a>>> {
         // To join nil or false is an error.
         match value.if_any() {
+            Value::Plain(Literal(text)) if text.len() > LITERAL_MAX => None,
             Value::Plain(part @ (Literal(_) | Key(Some(_)) | Element(_))) => Some(vec![part]),
             Value::Plain(Joined(index)) => Some(self.parts[index].clone()),
             _ => None,

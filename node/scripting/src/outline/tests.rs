@@ -36,6 +36,7 @@ fn a_joined_string_is_known_if_all_its_parts_are() {
         ("local k = KEYS[1] .. 'x' if ARGV[1] then k = KEYS[2] .. 'x' end", "k", "?"),
         ("ARGV[1] = 'y'", "'x' .. ARGV[1]", "?"),
         ("table.remove(KEYS, 1)", "'x' .. KEYS[1]", "?"),
+        ("", &format!("KEYS[1] .. '{}'", "x".repeat(257)), "?"),
         ("", "'x' .. ARGV[1] + 1", "?"),
         ("", "1 + ARGV[1] .. 'x'", "?"),
         ("", "#ARGV[1] .. 'x'", "?"),
