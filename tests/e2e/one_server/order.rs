@@ -30,11 +30,12 @@ fn a_later_command_of_a_pipeline_is_never_seen_before_an_earlier_one() {
 #[test]
 fn a_pipeline_does_not_wait_for_the_reply_of_a_new_script() {
     let server = Server::start(4, &[]);
-    let (mut writer, mut busy, mut reader) = (server.client_on(0), server.core(2), server.core(3));
-    send(&mut busy, "DEBUG LOG stalls;DEBUG SLEEP 1000");
-    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+    let (mut writer, mut reader) = (server.client_on(0), server.core(3));
+    expect(&mut writer, &format!("SET d {}", "x".repeat(10_000)), "+OK");
+    // It runs far longer than the test.
+    let script = ["EVAL", "for _ = 1, #ARGV do redis.call('LCS', KEYS[1], KEYS[1], 'LEN') end", "1", "d"];
     let mut pipeline = Vec::new();
-    resp::write_command(&mut pipeline, ["EVAL", "redis.call('INCR', KEYS[1])", "1", "d"].iter());
+    resp::write_command(&mut pipeline, [&script[..], &[""; 500]].concat().iter());
     resp::write_command(&mut pipeline, ["RPUSH", "a", "next"].iter());
     writer.send(&pipeline);
     expect(&mut reader, "BLPOP a 0", "*[a, next]");
