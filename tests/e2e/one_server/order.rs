@@ -33,7 +33,8 @@ fn a_pipeline_does_not_wait_for_the_reply_of_a_new_script() {
     let (mut writer, mut reader) = (server.client_on(0), server.core(3));
     expect(&mut writer, &format!("SET d {}", "x".repeat(10_000)), "+OK");
     // It runs far longer than the test.
-    let script = ["EVAL", "for _ = 1, #ARGV do redis.call('LCS', KEYS[1], KEYS[1], 'LEN') end", "1", "d"];
+    let body = format!("for _ = 1, #ARGV do {}end", "redis.call('LCS', KEYS[1], KEYS[1], 'LEN') ".repeat(50));
+    let script = ["EVAL", &body, "1", "d"];
     let mut pipeline = Vec::new();
     resp::write_command(&mut pipeline, [&script[..], &[""; 500]].concat().iter());
     resp::write_command(&mut pipeline, ["RPUSH", "a", "next"].iter());
