@@ -94,3 +94,14 @@ fn the_notifications_of_one_core_keep_their_order() {
         assert_eq!(next(&mut listener), "*[message, __keyspace@0__:f, set]");
     }
 }
+
+#[test]
+fn a_replica_does_not_repeat_its_acknowledgment_until_the_fsync() {
+    let (_master, mut writer, _replica) = pair("everysec");
+    let start = std::time::Instant::now();
+    expect(&mut writer, "CONFIG RESETSTAT;SET a 2;WAITAOF 0 1 0;SET a 3;WAITAOF 0 1 0", "*[:0, :1]");
+    let stats = writer.info_in("commandstats", "cmdstat_replconf");
+    let calls: u64 = stats.split(['=', ',']).nth(1).unwrap().parse().unwrap();
+    // A few for each write, and the periodic ones.
+    assert!(calls <= 20 + 2 * start.elapsed().as_secs(), "{stats}");
+}

@@ -26,7 +26,7 @@ const READ_BYTES: usize = 64 * 1024;
 /// The time between two acknowledgements.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time between two acknowledgements while the master waits for an fsync.
+/// The time between two looks at the AOFs while the master may wait for an fsync.
 const FSYNC_POLL: Duration = Duration::from_millis(5);
 
 /// The first pause of a member between two attempts. Its new master needs a moment to lead.
@@ -140,7 +140,9 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
                 .await;
             }
             let ack = acks.next(&mut core.borrow_mut(), is_asked);
-            connection.write(&ack).await?;
+            if let Some(ack) = ack {
+                connection.write(&ack).await?;
+            }
         }
         connection.read_within(acks.time_to_next()).await.transpose()?;
     }
@@ -175,7 +177,10 @@ async fn change_keys(
 /// What the master was told, and what it waits for.
 #[derive(Default)]
 struct Acks {
+    /// When an acknowledgement was last due.
     last: Option<Instant>,
+    /// The last one that was sent, and when.
+    sent: Option<(Vec<u8>, Instant)>,
     /// When it has last looked at the AOFs.
     looked: Option<Instant>,
     /// The offset at which it has last asked.
@@ -193,12 +198,14 @@ impl Acks {
         self.last.map_or(Duration::ZERO, |last| interval.saturating_sub(last.elapsed()))
     }
 
-    /// The acknowledgement to send now.
-    fn next(&mut self, core: &mut Core, is_asked: bool) -> Vec<u8> {
+    /// The acknowledgement to send now. One without news would only wake each core of the master that waits.
+    fn next(&mut self, core: &mut Core, is_asked: bool) -> Option<Vec<u8>> {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
         self.note_fsyncs(core, offset);
-        (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(Instant::now()));
-        ack_command(&core.env, offset, self.synced, confirms(core))
+        let (now, ack) = (Instant::now(), ack_command(&core.env, offset, self.synced, confirms(core)));
+        (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(now));
+        let is_known = self.sent.as_ref().is_some_and(|(sent, at)| *sent == ack && now - *at < INTERVAL);
+        (is_asked || !is_known).then(|| self.sent.insert((ack, now)).0.clone())
     }
 
     /// Finds out how far the AOFs are synced. `offset` is the present one.
