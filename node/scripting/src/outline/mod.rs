@@ -348,8 +348,8 @@ impl<'a> Reader<'_, 'a> {
         Some(value)
     }
 
-    /// The result of `and` is its second operand, or else nil or false. The other operators bind more tightly. Only `..` has a
-    /// known result, and none beside any of them, so their order does not matter.
+    /// The result of `and` is its second operand, or else nil or false. The other operators bind more tightly. Their precedence can be
+    /// ignored: a result is known only if all of them are `..`.
     fn conjunction(&mut self) -> Option<Value<'a>> {
         let mut value = self.operand()?;
         loop {
