@@ -39,6 +39,11 @@ pub struct Server {
 
 impl Server {
     pub fn start(cores: u16, more: &[&str]) -> Server {
+        Server::start_with(ringmaster, cores, more)
+    }
+
+    /// The same, with a function that starts the process.
+    pub fn start_with(launch: fn(u16, &[&str]) -> Process, cores: u16, more: &[&str]) -> Server {
         let ingress = free_ports(1);
         let args = [
             "--bootstrap",
@@ -53,7 +58,7 @@ impl Server {
             "--ingress-port",
             &ingress.to_string(),
         ];
-        let server = Server { process: ringmaster(cores, &[&args, more].concat()), ingress, cores };
+        let server = Server { process: launch(cores, &[&args, more].concat()), ingress, cores };
         server.wait_until_ready();
         server
     }

@@ -5,7 +5,7 @@ mod failover;
 mod full_sync;
 mod large;
 mod omitted_keys;
-mod process;
+pub mod process;
 mod replay;
 mod replica_behaviour;
 mod resume;

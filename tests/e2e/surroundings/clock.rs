@@ -6,15 +6,17 @@ use std::path::Path;
 use kit::{Client, Process, Value, encode, ringmaster_under, wait_until};
 
 use crate::nodes::{Implementation, ask, attach, is_master};
+use crate::one_server::{Server, expect, next, send};
+use crate::replication::process::follow;
 
-fn server_with_own_clock(args: &[&str]) -> Process {
+fn server_with_own_clock(cores: u16, args: &[&str]) -> Process {
     let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
     assert!(Path::new(&library).exists(), "{library} is missing: run tests/run");
     let script = format!(
         "echo +0 > clock; export LD_PRELOAD={library} FAKETIME_TIMESTAMP_FILE=$PWD/clock FAKETIME_NO_CACHE=1 \
          FAKETIME_DONT_FAKE_MONOTONIC=1"
     );
-    ringmaster_under(&["sh"], &script, 1, &[&["--bootstrap", "yes"], args].concat())
+    ringmaster_under(&["sh"], &script, cores, &[&["--bootstrap", "yes"], args].concat())
 }
 
 fn step(server: &Process, hours: i64) {
@@ -27,7 +29,7 @@ fn step(server: &Process, hours: i64) {
 
 #[test]
 fn syncs_and_saves_go_on_after_a_step_back() {
-    let server = server_with_own_clock(&["--appendonly", "yes", "--save", "1 1"]);
+    let server = server_with_own_clock(1, &["--appendonly", "yes", "--save", "1 1"]);
     let mut client = server.connect_when_ok();
     step(&server, -1);
     client.line("SET k v");
@@ -37,7 +39,7 @@ fn syncs_and_saves_go_on_after_a_step_back() {
 
 #[test]
 fn a_manual_failover_loses_no_write_after_a_step_forward() {
-    let master = server_with_own_clock(&["--repl-diskless-sync-delay", "0"]);
+    let master = server_with_own_clock(1, &["--repl-diskless-sync-delay", "0"]);
     let replica = Implementation::Ours.empty();
     step(&master, 1);
     attach(&replica, &master);
@@ -53,6 +55,32 @@ fn a_manual_failover_loses_no_write_after_a_step_forward() {
     }
     assert!(is_master(&replica));
     assert_eq!(replica.connect_when_ok().line("GET n").text(), confirmed.to_string());
+}
+
+#[test]
+fn wait_reports_lost_writes_after_a_step_back() {
+    let (first, second) = (Server::start_with(server_with_own_clock, 2, &[]), Server::start(1, &[]));
+    let mut writer = first.client();
+    expect(&mut writer, "SET a 1", "+OK");
+    step(&first.process, -1);
+    follow(&first, second.ingress);
+    expect(&mut first.client(), "REPLICAOF NO ONE", "+OK");
+    follow(&second, first.ingress);
+    expect(&mut writer, "EXISTS a", ":0");
+    expect(&mut writer, "WAIT 1 0", "-ERR The master has changed");
+}
+
+#[test]
+fn a_step_forward_does_not_age_clients_or_end_a_wait() {
+    let server = Server::start_with(server_with_own_clock, 1, &[]);
+    let (mut waiter, mut operator) = (server.client(), server.client());
+    send(&mut waiter, "WAIT 1 1800000");
+    operator.wait_for_blocked(1);
+    step(&server.process, 1);
+    expect(&mut operator, "CLIENT KILL MAXAGE 1800", ":0");
+    let replica = Server::start(1, &[]);
+    follow(&replica, server.ingress);
+    assert_eq!(next(&mut waiter), ":1");
 }
 
 /// The uptime is on the same clock as the lease of a synchronous master.

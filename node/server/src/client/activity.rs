@@ -8,11 +8,11 @@ use crate::client::pause::MAY_WRITE;
 /// The times and counters of a connection.
 #[derive(Default)]
 pub(super) struct Activity {
-    /// When it connected, unix ms.
+    /// When it connected, steady ms.
     pub(super) created_ms: u64,
-    /// When it last sent something, unix ms.
+    /// When it last sent something, steady ms.
     active_ms: u64,
-    /// When a send to it last began or made progress, unix ms.
+    /// When a send to it last began or made progress, steady ms.
     pub(super) served_ms: u64,
     /// The row of its last command in the command table.
     last_row: Option<u16>,
@@ -26,7 +26,7 @@ pub(super) struct Activity {
     pub(super) commands: u64,
     /// The replication offset after its last command.
     write_offset: u64,
-    /// WAIT has told it that its writes up to this time may be lost, unix ms.
+    /// WAIT has told it that its writes up to this time may be lost, steady ms.
     told_ms: u64,
 }
 
@@ -38,18 +38,18 @@ impl Activity {
 }
 
 impl Client {
-    /// When it connected; Unix time in ms.
+    /// When it connected, steady ms.
     pub fn created_ms(&self) -> u64 {
         self.activity.created_ms
     }
 
-    /// When it last sent something, unix ms.
+    /// When it last sent something, steady ms.
     #[inline]
     pub fn active_ms(&self) -> u64 {
         self.activity.active_ms
     }
 
-    /// When bytes last went in either direction, unix ms.
+    /// When bytes last went in either direction, steady ms.
     pub fn idle_since_ms(&self) -> u64 {
         self.activity.active_ms.max(self.activity.served_ms)
     }

@@ -255,7 +255,7 @@ impl Clients {
         } = moving;
         if let Some(login) = access.login_as(login) {
             let endpoint = Endpoint::new(socket, listener, &addresses.0, &addresses.1);
-            let mut client = Client::new(endpoint, login, env.now_ms());
+            let mut client = Client::new(endpoint, login, env.steady_ms());
             (client.id, client.options, client.activity, client.affinity) = (id, options, activity, affinity);
             client.reply.proto = proto;
             client.set_guest(guest);

@@ -88,7 +88,7 @@ pub struct Client {
     pub(super) last_write: LastWrite,
     /// A request has got no reply (CLIENT REPLY), so its replies do not tell how far its writes are settled.
     pub(super) was_muted: bool,
-    /// When its output buffer exceeded the soft limit, unix ms; 0 if it does not.
+    /// When its output buffer exceeded the soft limit, steady ms; 0 if it does not.
     pub(super) soft_limit_ms: u64,
     /// Its part of the memory that `maxmemory-clients` limits.
     pub(super) counted_bytes: usize,
@@ -164,7 +164,7 @@ impl Client {
 
     fn unconnected(env: &Env, listener: ListenerKind, user: Arc<User>) -> io::Result<Client> {
         let nowhere = Endpoint::new(File::open("/dev/null")?.into(), listener, "", "");
-        let mut client = Client::new(nowhere, Login::trusted(user), env.now_ms());
+        let mut client = Client::new(nowhere, Login::trusted(user), env.steady_ms());
         client.session.core = env.index();
         Ok(client)
     }

@@ -67,7 +67,7 @@ impl Clients {
 
     /// Closes the clients that were idle for `timeout` seconds. Returns those that are over a soft output buffer limit.
     pub fn close_idle(&mut self, env: &Env) -> Vec<u32> {
-        let (timeout_ms, now_ms) = (u64::from(env.config().network.timeout) * 1000, env.now_ms());
+        let (timeout_ms, now_ms) = (u64::from(env.config().network.timeout) * 1000, env.steady_ms());
         let is_idle = |client: &Client| {
             timeout_ms > 0
                 && client.role() == Role::Client

@@ -219,7 +219,7 @@ impl Clients {
     ) -> u32 {
         let nowhere = std::fs::File::open("/dev/null").expect("/dev/null exists").into();
         let endpoint = Endpoint::new(nowhere, listener, "127.0.0.1:1", "127.0.0.1:2");
-        self.table.insert(Box::new(Client::new(endpoint, access.default_login(), env.now_ms())))
+        self.table.insert(Box::new(Client::new(endpoint, access.default_login(), env.steady_ms())))
     }
 
     /// Closes the client at `index` at once.

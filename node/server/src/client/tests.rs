@@ -74,7 +74,7 @@ fn the_timeout_spares_a_blocked_client() {
     let mut core = Core::for_test_with(|config| config.network.timeout = 1);
     let (idle, blocked) = (core.connect(), core.connect());
     core.request(blocked, "BLPOP list 0");
-    core.env.set_clock(core.env.now_ms() + 60_000);
+    core.env.skip(60_000);
     close_idle_clients(&mut core);
     assert!(client(&mut core, idle).is_closed() && client(&mut core, blocked).is_open());
 }

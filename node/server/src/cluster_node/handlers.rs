@@ -232,7 +232,7 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
         || matches!(action, SetSlot::Importing(_));
     // Replicas of Redis get no SETSLOT, but need the writes that have emptied the slot.
     let is_party = is_party && (is_streamed || is_unconnected) || unsynced.is_some();
-    let is_online = !is_party || core.replication.electable_replicas_have(&core.cluster, 0);
+    let is_online = !is_party || core.replication.electable_replicas_have(&core.env, &core.cluster, 0);
     let Some(session) = waiter.filter(|_| replicas > 0 || !is_online || unsynced.is_some()) else {
         return Ok(false);
     };
@@ -251,7 +251,7 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
         offset: core.replication.offset(),
         process_offset: None,
         replicas,
-        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
+        deadline_ms: Some(core.env.steady_ms().saturating_add(timeout_ms)),
         kind: WaitKind::SetSlot {
             words: words.iter().map(|word| (*word).to_owned()).collect(),
             is_party,

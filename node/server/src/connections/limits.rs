@@ -19,7 +19,7 @@ pub(super) fn check_output(core: &mut Core, index: u32) {
     };
     let Core { env, clients, telemetry, .. } = core;
     let Some(client) = clients.get_mut(index) else { return };
-    if client.exceeds(limit, unsent as usize, env.now_ms()) && !client.is_closed() {
+    if client.exceeds(limit, unsent as usize, env.steady_ms()) && !client.is_closed() {
         close_slow_reader(client);
         telemetry.count_output_buffer_disconnection();
     }

@@ -93,7 +93,7 @@ impl Core {
         self.pause.is_on()
             || self.blocked.time_to_timeout(self.env.now_ms()) <= INTERVAL
             || self.blocked.claimers().next().is_some()
-            || self.replication.waits().iter().any(|wait| wait.is_urgent(self.env.now_ms()))
+            || self.replication.waits().iter().any(|wait| wait.is_urgent(self.env.steady_ms()))
     }
 
     /// The short work of each run. `since` is the time since the last run.
@@ -129,7 +129,7 @@ impl Core {
         self.ingress.free_returned_replies();
         eviction::check_memory(self);
         self.telemetry.note_memory(eviction::used_memory(&self.env));
-        if self.env.now_ms() / 1000 != (self.env.now_ms() - ms.min(self.env.now_ms())) / 1000 {
+        if self.env.steady_ms() / 1000 != (self.env.steady_ms() - ms.min(self.env.steady_ms())) / 1000 {
             // A safety net: clients are resumed when what they wait for ends. Should that ever be missed, a client
             // waits for a second and not forever.
             if !self.pause.is_on() {
@@ -143,7 +143,7 @@ impl Core {
             self.clients.free_spare_buffers();
             self.mesh.shrink();
             self.data.keys_mut().shrink_all();
-            self.migration.close_idle_connections(self.env.now_ms());
+            self.migration.close_idle_connections(self.env.steady_ms());
             if is_whole {
                 if let Some(since) = self.node.promoted_at().filter(|_| !self.pause.is_on()) {
                     let importing = self.migration.importing_slots().collect();

@@ -58,7 +58,7 @@ pub struct EventLoop {
 /// Shows the siblings that this core is not stuck, and may now sleep for this long.
 #[inline]
 fn beat(core: &mut Core, sleep: Duration) {
-    let (now_ms, serves) = (core.env.now_ms(), !core.scripting.is_busy());
+    let (now_ms, serves) = (core.env.steady_ms(), !core.scripting.is_busy());
     core.mesh.pulses().beat(now_ms, sleep, serves);
 }
 

@@ -62,7 +62,7 @@ fn update_rank(core: &mut Core) {
     let (rank, state) = (rank_of(core), &mut core.alignment);
     let old = std::mem::replace(&mut state.rank, rank);
     if old != rank && state.has_begun {
-        (state.since_ms, state.is_due) = (core.env.now_ms(), true);
+        (state.since_ms, state.is_due) = (core.env.steady_ms(), true);
     }
 }
 

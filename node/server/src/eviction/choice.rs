@@ -57,7 +57,7 @@ pub(super) fn own_candidates(core: &Core) -> u64 {
 /// score, and so comes last: all writes would wait for it.
 fn offers_of(core: &mut Core) -> impl Iterator<Item = (u16, Option<u64>, u64)> {
     let Core { env, shared, mesh, .. } = core;
-    let (pulses, now_ms) = (mesh.pulses(), env.now_ms());
+    let (pulses, now_ms) = (mesh.pulses(), env.steady_ms());
     let is_any_late = pulses.is_any_late(now_ms);
     let offers = (0..env.process().core_count() as u16).map(move |core_index| {
         let offer = shared.memory.offer(core_index);

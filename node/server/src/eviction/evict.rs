@@ -75,7 +75,7 @@ pub fn check_memory(core: &mut Core) {
     }
     publish_memory(core);
     // The sibling that writes wait for may be the stalled one. Another core can then evict in its place.
-    if core.pause.is_throttled() && core.mesh.pulses().is_any_late(core.env.now_ms()) {
+    if core.pause.is_throttled() && core.mesh.pulses().is_any_late(core.env.steady_ms()) {
         probe::mark(Mark::EvictionPassesStalledCore);
         end_wait(core);
     }

@@ -24,7 +24,7 @@ impl Cores {
     fn beat(&mut self) {
         for (core, _) in &mut self.0 {
             core.update_clock();
-            core.mesh.pulses().beat(core.env.now_ms(), std::time::Duration::from_secs(1), true);
+            core.mesh.pulses().beat(core.env.steady_ms(), std::time::Duration::from_secs(1), true);
         }
     }
 

@@ -95,8 +95,8 @@ impl Core {
         if client.is_master() {
             return replication::receive_stream(self, client, data);
         }
-        self.scheduler.received(client.active_ms() != self.env.now_ms());
-        client.count_input(data.len(), self.env.now_ms());
+        self.scheduler.received(client.active_ms() != self.env.steady_ms());
+        client.count_input(data.len(), self.env.steady_ms());
         self.telemetry.count_input(data.len());
         if client.is_relayed() && self.clients.pass_on(&self.env, client, data) {
             return;

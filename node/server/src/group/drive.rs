@@ -178,7 +178,7 @@ fn review_replicas(core: &mut Core, now: u64) {
             let (is_saved, last_acked) = (member.is_saved(), member.last_acked);
             let leader =
                 Leader { cluster: &mut member.cluster, joining: &mut member.joining, is_saved, last_acked };
-            shared.excuse_replicas(|core| mesh.pulses().is_late(core, env.now_ms()));
+            shared.excuse_replicas(|core| mesh.pulses().is_late(core, env.steady_ms()));
             shared.review_members(leader, env.config(), now)
         } else {
             member.cluster.set_cut_off(false, now);

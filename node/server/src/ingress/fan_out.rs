@@ -72,7 +72,7 @@ pub(super) fn plan_of_request(
     match command.run {
         // It is the health check of the whole process, so it also runs on the cores that may be stuck. Its reply is that of the
         // client's core, which comes first, unless another has an error.
-        Run::Server(ServerCommand::Ping) if core.mesh.pulses().is_any_late(core.env.now_ms()) => {
+        Run::Server(ServerCommand::Ping) if core.mesh.pulses().is_any_late(core.env.steady_ms()) => {
             Some(Plan::Parts(ReplyMerge::RandomNonNull(0)))
         }
         Run::Server(ServerCommand::Wait) if can_wait_alone(core, client, args) => None,
@@ -147,7 +147,7 @@ fn gather_parts(
     args: &Args<'_>,
     merge: ReplyMerge,
 ) {
-    let (cores, own, now_ms) = (core.mesh.cores() as u16, core.env.index(), core.env.now_ms());
+    let (cores, own, now_ms) = (core.mesh.cores() as u16, core.env.index(), core.env.steady_ms());
     let is_needed = |core_index: &u16| match command.run {
         _ if *core_index == own => false,
 

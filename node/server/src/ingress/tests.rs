@@ -507,7 +507,7 @@ fn only_writes_that_change_cores_tie_the_logs_and_none_waits_for_them() {
             config.persistence.appendonly = true;
             core.apply_config(core.env.config_version(), config);
             core.update_gate();
-            core.mesh.pulses().beat(runtime::clock::unix_ms(), std::time::Duration::from_secs(1), true);
+            core.mesh.pulses().beat(core.env.bus_now(), std::time::Duration::from_secs(1), true);
         }
         pair.send_pipeline(pipeline);
         submit_pipelines(&mut pair.cores[0]);

@@ -1,7 +1,7 @@
 //! Shows which cores may be stuck, without waking any.
 //!
 //! Each core publishes when its event loop is due to come round again. One that is late is only a suspect, and must be
-//! asked. So a wrong guess, for example after the clock was set, costs a message and nothing else.
+//! asked. So a wrong guess costs a message and nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,7 +13,7 @@ const GRACE_MS: u64 = 100;
 /// The timers of the cluster wake each core more often than this, ms.
 const LONGEST_SLEEP_MS: u64 = 1000;
 
-/// When a core is due, unix ms. It shares its cache lines with nothing else.
+/// When a core is due, steady ms. It shares its cache lines with nothing else.
 #[derive(Default)]
 #[repr(align(128))]
 pub(super) struct Pulse(AtomicU64);
@@ -22,7 +22,7 @@ pub(super) struct Pulse(AtomicU64);
 pub struct Pulses {
     all: Arc<[Pulse]>,
     own: u16,
-    /// When no sibling was last found late, unix ms.
+    /// When no sibling was last found late, steady ms.
     punctual_at_ms: u64,
 }
 
@@ -39,8 +39,7 @@ impl Pulses {
     }
 
     pub fn is_late(&self, core: u16, now_ms: u64) -> bool {
-        let due = self.all[usize::from(core)].0.load(Relaxed);
-        due + GRACE_MS < now_ms || due > now_ms + LONGEST_SLEEP_MS + GRACE_MS
+        self.all[usize::from(core)].0.load(Relaxed) + GRACE_MS < now_ms
     }
 
     /// Whether any sibling is late. While none is, their cache lines are read at most once a millisecond.

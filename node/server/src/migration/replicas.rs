@@ -20,7 +20,7 @@ pub async fn replicas_reach(core: &RefCell<Core>, offset: u64, is_awaited: impl 
             if core.cluster.myself().is_replica() || !is_awaited(core) {
                 return false;
             }
-            if core.replication.electable_replicas_have(&core.cluster, offset) {
+            if core.replication.electable_replicas_have(&core.env, &core.cluster, offset) {
                 return true;
             }
         }

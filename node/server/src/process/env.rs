@@ -17,12 +17,14 @@ pub struct Env {
     config: Config,
     config_version: u64,
     now_ms: Cell<u64>,
+    steady_ms: Cell<u64>,
 }
 
 impl Env {
     /// The environment of core `index` of `process`.
     pub fn new(index: u16, process: Arc<Process>, config: Config) -> Env {
-        Env { index, process, config, config_version: 0, now_ms: Cell::new(clock::unix_ms()) }
+        let (now_ms, steady_ms) = (Cell::new(clock::unix_ms()), Cell::new(process.clock.now_ms()));
+        Env { index, process, config, config_version: 0, now_ms, steady_ms }
     }
 
     /// The number of this core in the process, from 0.
@@ -68,7 +70,22 @@ impl Env {
     /// Sets the time that commands see, and returns the time that they saw before.
     #[inline]
     pub fn set_clock(&self, now_ms: u64) -> u64 {
+        if now_ms != self.now_ms() {
+            self.steady_ms.set(self.bus_now());
+        }
         self.now_ms.replace(now_ms)
+    }
+
+    /// What [`Env::bus_now`] was when the time of commands last changed. Use it for durations and to order events.
+    #[inline]
+    pub fn steady_ms(&self) -> u64 {
+        self.steady_ms.get()
+    }
+
+    /// Lets `ms` pass, until the clock is read again.
+    #[cfg(test)]
+    pub fn skip(&self, ms: u64) {
+        [&self.now_ms, &self.steady_ms].into_iter().for_each(|time| time.set(time.get() + ms));
     }
 
     /// The time of the cluster state machine in ms. Unlike the wall clock it never steps.

@@ -52,7 +52,7 @@ impl Replication {
         option: &[u8],
         value: &[u8],
     ) -> CommandResult {
-        let (core, now_ms) = (env.index(), env.now_ms());
+        let (core, now_ms) = (env.index(), env.steady_ms());
         if !client.is_replica() {
             let replica = self.stream.replicas.entry_of(client, now_ms);
             replica.is_own_process |= option == b"capa" && value == env.process().run_id().as_bytes();
@@ -91,7 +91,7 @@ pub(super) fn accept_replica(
     client: &mut Client,
     resumes: Option<(&[u8], &[u8])>,
 ) -> CommandResult {
-    let now_ms = core.env.now_ms();
+    let now_ms = core.env.steady_ms();
     let mut replica = core.replication.stream.replicas.entry_of(client, now_ms).clone();
     let scope = choose_stream(core, client, &replica)?;
     if client.unsent() > 0 {
@@ -160,7 +160,7 @@ pub(super) fn take_acknowledgement(
     synced: Option<u64>,
     readiness: Readiness,
 ) {
-    let (core_index, index, now_ms) = (core.env.index(), client.index(), core.env.now_ms());
+    let (core_index, index, now_ms) = (core.env.index(), client.index(), core.env.steady_ms());
     let scope = core.replication.scope_of(index);
     let has_loaded = core.replication.change(scope, |stream| {
         let replica = stream.replicas.get(core_index, index)?;

@@ -81,7 +81,7 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its keys
 /// nor its code may change under it.
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
-    client.count_input(data.len(), core.env.now_ms());
+    client.count_input(data.len(), core.env.steady_ms());
     core.telemetry.count_replication_input(data.len());
     let now = core.env.bus_now();
     if let Some(upstream) = &mut core.replication.upstream {
@@ -292,7 +292,7 @@ fn check_disk(core: &mut Core) {
     if !core.env.config().replication.replica_ignore_disk_write_errors {
         fatal("Replica was unable to write command to disk.");
     }
-    if core.replication.is_disk_warning_due(core.env.now_ms()) {
+    if core.replication.is_disk_warning_due(core.env.steady_ms()) {
         warning!("Replica is applying a command even though it is unable to write to disk.");
     }
 }

@@ -143,7 +143,7 @@ fn attach_master(core: &mut Core, id: u64, connection: Connection<'_>) -> Result
     rest.extend_from_slice(&unread);
     let Core { env, clients, access, aof, replication, .. } = core;
     let upstream = replication.upstream_of(id).ok_or(Ended::Replaced)?;
-    let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.now_ms());
+    let session = clients.add_master(socket, secure, access.users().default_user().clone(), env.steady_ms());
     (upstream.lineage, upstream.left_behind, upstream.source.socket) = (Lineage::Prefix, false, None);
     let master = &mut upstream.source.master;
     (master.link, master.heard_ms, master.down_since_ms) = (Link::Streaming(session), env.bus_now(), 0);

@@ -69,7 +69,7 @@ impl Replication {
 
     /// Frees a backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be promoted.
     fn free_backlog_if_idle(&mut self, env: &Env, scope: Scope) {
-        let (now_ms, ttl_s) = (env.now_ms(), env.config().replication.repl_backlog_ttl);
+        let (now_ms, ttl_s) = (env.steady_ms(), env.config().replication.repl_backlog_ttl);
         match scope {
             Scope::Core => !self.is_replica() && self.stream.free_idle_backlog(now_ms, ttl_s),
             Scope::Process if env.config().is_replicated() => false,
@@ -133,7 +133,7 @@ fn drop_dead_replicas(core: &mut Core, scope: Scope) {
             .replicas
             .of_core(core.env.index())
             .filter(|replica| {
-                replica.is_dead(core.env.now_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
+                replica.is_dead(core.env.steady_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
             })
             .cloned()
             .collect()

@@ -1,6 +1,6 @@
 //! When the cores have stopped being masters. A connection outlasts that, and WAIT must not confirm what it has lost.
 //!
-//! All times are Unix times in ms, and 0 means never. `None` for a core means all cores.
+//! All times are ms on the steady clock, and 0 means never. `None` for a core means all cores.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -108,7 +108,7 @@ impl Replication {
         let scope = self.scope_of(index);
         self.change(scope, |stream| {
             stream.replicas.take(core, index);
-            stream.count_idle_from(env.now_ms());
+            stream.count_idle_from(env.steady_ms());
         });
         // Replies may have waited for this sender.
         self.serves_process |= scope == Scope::Process;
@@ -155,7 +155,7 @@ impl Replication {
     pub fn count_good_replicas(&mut self, env: &Env) {
         let lag_s = u64::from(env.config().replication.min_replicas_max_lag);
         for scope in self.scopes() {
-            self.change(*scope, |stream| stream.replicas.count_good(lag_s, env.now_ms()));
+            self.change(*scope, |stream| stream.replicas.count_good(lag_s, env.steady_ms()));
         }
     }
 
@@ -200,7 +200,7 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
         replicas.changes += u64::from(has_news);
         let change = replicas.changes;
         for replica in replicas.connections_mut() {
-            let is_stuck = || core.mesh.pulses().is_late(replica.core, core.env.now_ms());
+            let is_stuck = || core.mesh.pulses().is_late(replica.core, core.env.steady_ms());
             if replica.core == *core_index {
                 replica.attention.look(now, !is_awaited, is_polling);
                 match replica.stage {

@@ -259,7 +259,7 @@ fn due_group(
         .filter(|r| needs(r) == (filter, family, is_backup))
         .collect();
     let waited = |replica: &&Replica| match replica.stage {
-        ReplicaState::Waiting(since_ms) => env.now_ms().saturating_sub(since_ms) / 1000,
+        ReplicaState::Waiting(since_ms) => env.steady_ms().saturating_sub(since_ms) / 1000,
         _ => 0,
     };
     let longest_s = group.iter().map(waited).max().unwrap_or(0);
@@ -311,7 +311,7 @@ impl Replication {
             let replica =
                 replica.filter(|replica| replica.stage == ReplicaState::Receiving(transfer.number))?;
             replica.stage = next(replica);
-            replica.note_seen(env.now_ms());
+            replica.note_seen(env.steady_ms());
             Some(replica.clone())
         })
     }
@@ -333,7 +333,7 @@ fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
                 continue;
             };
             (replica.stage, replica.cursor) = (ReplicaState::Receiving(number), offset);
-            replica.note_seen(core.env.now_ms());
+            replica.note_seen(core.env.steady_ms());
             if replica.acknowledges {
                 write_to_replica(
                     &mut core.clients,

@@ -198,7 +198,7 @@ fn is_replica(core: &Core, call: &Call<'_>) -> bool {
     // A core that was a master while the client was connected may have lost its writes. The client's own core knows since
     // when that is. The others cover a demotion while the command is on its way.
     let since_ms = if call.client.is_internal() {
-        core.env.now_ms().saturating_sub(1000)
+        core.env.steady_ms().saturating_sub(1000)
     } else {
         call.client.created_ms()
     };

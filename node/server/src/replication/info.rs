@@ -209,7 +209,7 @@ fn seconds_since(env: &Env, ms: u64) -> i64 {
 }
 
 fn lag_s(env: &Env, replica: &Replica) -> u64 {
-    if replica.is_online() { replica.lag_s(env.now_ms()) } else { 0 }
+    if replica.is_online() { replica.lag_s(env.steady_ms()) } else { 0 }
 }
 
 /// The lines about replicas. They get their numbers when they are written, after all cores are merged.

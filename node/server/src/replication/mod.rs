@@ -132,7 +132,7 @@ pub struct Replication {
     stream_ended: Instant,
     /// Until when a former master of this node may have a lease, on the clock of the cluster bus.
     silent_until_ms: u64,
-    /// When a failing disk was last logged; Unix time in ms.
+    /// When a failing disk was last logged, steady ms.
     disk_warned_ms: u64,
     /// Number of runs of the replication cron, one per second.
     seconds: u64,
@@ -150,7 +150,7 @@ impl Replication {
     pub fn new(env: &Env, process: Arc<ProcessReplication>) -> Replication {
         Replication {
             core: env.index(),
-            stream: Stream::new(Scope::Core, env.now_ms()),
+            stream: Stream::new(Scope::Core, env.steady_ms()),
             process,
             warned_of_databases: false,
             warned_of_sentinel: false,

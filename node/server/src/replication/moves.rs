@@ -3,8 +3,8 @@
 use base::Slot;
 use cluster::{Cluster, MoveNote, Node, SetSlot, SlotSet};
 use commands::Args;
-use runtime::clock;
 
+use crate::process::env::Env;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::{Replication, Scope};
 
@@ -13,9 +13,9 @@ const NOTE: [&str; 4] = ["REPLCONF", "GETACK", "*", "MOVE"];
 
 impl Replication {
     /// Whether every replica that could be elected has acknowledged the stream up to `offset`.
-    pub fn electable_replicas_have(&self, cluster: &Cluster, offset: u64) -> bool {
+    pub fn electable_replicas_have(&self, env: &Env, cluster: &Cluster, offset: u64) -> bool {
         let is_replicating = |node: &Node| {
-            let lag_s = self.replicas().of_node(node.id).map(|replica| replica.lag_s(clock::unix_ms()));
+            let lag_s = self.replicas().of_node(node.id).map(|replica| replica.lag_s(env.bus_now()));
             lag_s.is_some_and(|lag_s| lag_s * 1000 <= cluster.config().node_timeout)
         };
         self.replicas().acked(offset) >= cluster.electable_replicas(is_replicating)

@@ -41,7 +41,7 @@ impl Readiness {
 pub enum ReplicaState {
     /// It sent REPLCONF, but did not ask for data yet.
     Handshake,
-    /// It waits for a full synchronization to begin, since this time (Unix time in ms).
+    /// It waits for a full synchronization to begin, since this time (steady ms).
     Waiting(u64),
     /// It receives the snapshot with this number.
     Receiving(u64),
@@ -107,7 +107,7 @@ pub struct Replica {
     /// Its last acknowledgement had such an offset, so its append-only file is on.
     pub(super) has_aof: bool,
     pub(super) readiness: Readiness,
-    /// When it last acknowledged or took bytes of a snapshot; Unix time in ms.
+    /// When it last acknowledged or took bytes of a snapshot, steady ms.
     last_seen_ms: u64,
     /// When its handshake began.
     arrived_ms: u64,

@@ -37,7 +37,7 @@ pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
         answer_all_waits(core);
         core.replication.break_process_history();
         if core.replication.offset() > 0 && !core.loading.is_loading() {
-            core.replication.process.demotions().note(Some(core.env.index()), core.env.now_ms());
+            core.replication.process.demotions().note(Some(core.env.index()), core.env.bus_now());
         }
         if !foreign {
             notice!(
@@ -70,7 +70,7 @@ pub fn diverge(core: &mut Core) {
 pub fn unfollow(core: &mut Core) {
     let Core { env, clients, replication, .. } = core;
     if replication.is_replica() {
-        replication.promote(clients, env.now_ms());
+        replication.promote(clients, env.steady_ms());
         replication.break_process_history();
         role_changed(core);
     }

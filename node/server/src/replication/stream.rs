@@ -44,7 +44,7 @@ pub struct Stream {
     /// SELECT must be written before the next command.
     select_needed: bool,
     pub(super) replicas: Replicas,
-    /// Since when it has had no replicas; Unix time in ms.
+    /// Since when it has had no replicas, steady ms.
     without_replicas_since_ms: u64,
     pub(super) sync_counts: SyncCounts,
 }

@@ -67,7 +67,7 @@ pub struct Wait {
     pub process_offset: Option<u64>,
     /// The number of replicas that must reach it.
     pub replicas: usize,
-    /// When the wait times out; Unix time in ms.
+    /// When the wait times out, steady ms.
     pub deadline_ms: Option<u64>,
     /// What happens at the end.
     pub kind: WaitKind,
@@ -192,7 +192,7 @@ impl Replication {
     }
 
     /// How many nodes have the write that `wait` is about.
-    pub(super) fn progress(&self, cluster: &Cluster, wait: &Wait, aof: &Aof) -> WaitProgress {
+    pub(super) fn progress(&self, env: &Env, cluster: &Cluster, wait: &Wait, aof: &Aof) -> WaitProgress {
         let synced = aof.synced_offset(self.offset());
         let needs_fsync = matches!(wait.kind, WaitKind::Synced { .. });
         let count = |replicas: &Replicas, offset| {
@@ -205,7 +205,7 @@ impl Replication {
             })
         });
         let is_replicated =
-            || cluster.myself().is_master() && self.electable_replicas_have(cluster, wait.offset);
+            || cluster.myself().is_master() && self.electable_replicas_have(env, cluster, wait.offset);
         // A connection that has ended since will not acknowledge anything.
         let gone = match wait.kind {
             WaitKind::SetSlot { .. } => wait.replicas.saturating_sub(self.replicas().applying_set_slot()),
@@ -225,15 +225,15 @@ impl Replication {
     }
 
     /// Whether `wait` is satisfied already. Once it has begun, it is looked at only after some progress, or by the cron.
-    pub fn has_reached(&self, cluster: &Cluster, aof: &Aof, wait: &Wait) -> bool {
-        self.progress(cluster, wait, aof).satisfies(wait)
+    pub fn has_reached(&self, env: &Env, cluster: &Cluster, aof: &Aof, wait: &Wait) -> bool {
+        self.progress(env, cluster, wait, aof).satisfies(wait)
     }
 
     /// The sessions whose waits are satisfied, timed out or hopeless, oldest first.
     fn finished_waits(&self, env: &Env, cluster: &Cluster, aof: &Aof) -> Vec<SessionId> {
         let is_over = |wait: &&Wait| {
-            self.has_reached(cluster, aof, wait)
-                || wait.deadline_ms.is_some_and(|at| at <= env.now_ms())
+            self.has_reached(env, cluster, aof, wait)
+                || wait.deadline_ms.is_some_and(|at| at <= env.steady_ms())
                 || wait.is_hopeless(env)
         };
         self.waits.iter().filter(is_over).map(|wait| wait.session).collect()
@@ -273,10 +273,10 @@ pub(super) fn wait_for_replicas(
         true => core.replication.offset(),
         false => call.client.write_offset(),
     };
-    let deadline_ms = (timeout_ms > 0).then(|| core.env.now_ms().saturating_add(timeout_ms));
+    let deadline_ms = (timeout_ms > 0).then(|| core.env.bus_now().saturating_add(timeout_ms));
     let process_offset = Some(core.replication.process.end_of_writes());
     let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
-    let progress = core.replication.progress(&core.cluster, &wait, &core.aof);
+    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof);
     if progress.satisfies(&wait) || !may_block {
         return progress.write(&wait.kind, call.client.reply_mut());
     }
@@ -310,7 +310,7 @@ pub(super) fn answer_all_waits(core: &mut Core) {
 /// Ends the wait of `session` with its present result. Returns whether there was one.
 pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
     let Some(wait) = core.replication.waits.remove(session) else { return false };
-    let progress = core.replication.progress(&core.cluster, &wait, &core.aof);
+    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof);
     let answer = match &wait.kind {
         _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),

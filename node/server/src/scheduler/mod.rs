@@ -64,7 +64,7 @@ impl Scheduler {
     #[inline]
     pub fn begin_iteration(&mut self, now: TscInstant, env: &Env, commands: u64) {
         self.started = now;
-        self.coalescer.begin_iteration(env.now_ms(), env.config().network.coalesce_usec, commands);
+        self.coalescer.begin_iteration(env.steady_ms(), env.config().network.coalesce_usec, commands);
     }
 
     /// The age of the current iteration, in nanoseconds.

@@ -91,7 +91,7 @@ impl Scripting {
 
     /// Whether a call is an EVALSHA of a script that this core does not have.
     pub fn lacks_script(&self, command: CommandRef, args: &Args<'_>) -> bool {
-        has_sha(command) && !self.engine.is_running() && self.engine.script_of_sha(args[1]).is_none()
+        has_sha(command) && !self.engine.is_running() && !self.has_all(&args[1..2])
     }
 
     /// Whether this core has the scripts with these digests.

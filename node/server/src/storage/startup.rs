@@ -131,7 +131,7 @@ async fn load_rdb_file(core: &RefCell<Core>) -> Loaded {
 fn restore_loaded_position(core: &mut Core, db: DbIndex, position: Option<(Id, u64)>) {
     core.replication.set_stream_db(db);
     if let Some((id, offset)) = position {
-        core.replication.restore_position(id, offset, &core.cluster, core.env.now_ms());
+        core.replication.restore_position(id, offset, &core.cluster, core.env.steady_ms());
         core.update_recording();
     }
 }

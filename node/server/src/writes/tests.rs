@@ -48,7 +48,7 @@ fn looking_for_an_expired_key_deletes_it_and_announces_that() {
     core.request(subscriber, "SUBSCRIBE __keyevent@0__:expired");
     core.request(client, "SET a 1 EX 1000");
     assert!(key_exists(&mut core, b"a") && !in_database(&mut core, 1, |core| key_exists(core, b"a")));
-    core.env.set_clock(core.env.now_ms() + 2_000_000);
+    core.env.skip(2_000_000);
     assert!(!key_exists(&mut core, b"a") && core.data.keys().is_empty());
     assert_eq!(core.output(subscriber), "*3 $7 message $22 __keyevent@0__:expired $1 a");
 }

@@ -134,7 +134,7 @@ impl Clients {
     ) {
         let Some(mut client) = self.take(session) else { return };
         let (peer, local, _) = addresses(&socket, ListenerKind::Node);
-        let mut link = Client::accepted(socket, ListenerKind::Node, &peer, &local, access, env.now_ms());
+        let mut link = Client::accepted(socket, ListenerKind::Node, &peer, &local, access, env.steady_ms());
         let state = Link {
             client: session,
             sent: 0,

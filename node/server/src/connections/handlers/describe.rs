@@ -29,7 +29,7 @@ pub fn allows_subscriptions(core: &Core, client: &Client, user: &User) -> bool {
 /// The line for `client`: all fields of the command page of CLIENT LIST, without a line end.
 pub fn describe(core: &Core, client: &Client) -> String {
     let session = client.session();
-    let seconds_since = |ms: u64| core.env.now_ms().saturating_sub(ms) / 1000;
+    let seconds_since = |ms: u64| core.env.steady_ms().saturating_sub(ms) / 1000;
     let queue = client.transaction().filter(|transaction| transaction.is_queueing()).map(Transaction::queue);
     let queue_bytes: usize =
         queue.map_or(0, |queue| queue.iter().flat_map(|q| &q.args).map(|arg| arg.len()).sum());

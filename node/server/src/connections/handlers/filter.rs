@@ -118,7 +118,7 @@ fn test<'a>(core: &'a Core, name: &str, value: &'a [u8]) -> Result<Test<'a>, Err
             let seconds =
                 seconds.ok_or_else(|| Error::text(format!("ERR {name} should be greater than 0")))?;
             let (until_ms, is_idle) =
-                (core.env.now_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
+                (core.env.steady_ms().saturating_sub(seconds.saturating_mul(1000)), name == "idle");
             Box::new(move |client| {
                 until_ms >= if is_idle { client.idle_since_ms() } else { client.created_ms() }
             })

@@ -141,7 +141,7 @@ fn admit_or_pass(core: &mut Core, listener: &Listener, socket: OwnedFd, turn: &m
     let sibling = match kind {
         ListenerKind::UnixIngress => next(),
         ListenerKind::Ingress if core.env.config().ringmaster.ingress_move_clients => {
-            let (pulses, now_ms) = (core.mesh.pulses(), core.env.now_ms());
+            let (pulses, now_ms) = (core.mesh.pulses(), core.env.steady_ms());
             better_core(&core.env, &core.clients, &socket, next().filter(|it| !pulses.is_late(*it, now_ms)))
         }
         _ => None,
@@ -197,7 +197,7 @@ pub fn admit(core: &mut Core, kind: ListenerKind, needs_tls: bool, socket: Owned
         core.telemetry.count_remote_connection(own_cpu.is_some() && incoming_cpu(&socket) == own_cpu);
     }
     verbose!("Accepted {peer}");
-    let mut client = Client::accepted(socket, kind, &peer, &local, &core.access, core.env.now_ms());
+    let mut client = Client::accepted(socket, kind, &peer, &local, &core.access, core.env.steady_ms());
     if needs_tls {
         let Some(secure) = core.tls.for_clients().and_then(|tls| TlsSession::accept(tls).ok()) else {
             return;

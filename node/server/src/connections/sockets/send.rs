@@ -40,7 +40,7 @@ pub fn end_sends(core: &mut Core, ring: &mut ClientRing, completions: &[Completi
 }
 
 fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
-    let now_ms = core.env.now_ms();
+    let now_ms = core.env.steady_ms();
     let Core { clients, telemetry, .. } = core;
     let Some(mut client) = clients.take_by_token(token) else { return };
     telemetry.count_write(result.max(0) as u64, client.is_replica());
@@ -50,7 +50,7 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
     clients.count_sent_pushes(&mut client);
     clients.wake_partner(&client);
     if client.is_replica() {
-        core.replication.replica_send_done(client.index(), core.env.now_ms());
+        core.replication.replica_send_done(client.index(), core.env.steady_ms());
     }
     // There may be more to do: replies written meanwhile, or closing the connection after the last byte.
     if client.is_replica() || client.has_to_send() || !client.is_open() {
@@ -83,7 +83,7 @@ impl Flusher {
             self.flush_client(core, ring, index, start);
         }
         core.clients.evict_clients(&core.env, &mut core.telemetry);
-        let now_ms = core.env.now_ms();
+        let now_ms = core.env.steady_ms();
         core.clients.reuse_flush_queue(queue);
         let limits_ns = [if is_quiet { 0 } else { DELAY_NS }, DELAY_OF_QUEUED.as_nanos() as u64];
         for (delayed, limit_ns) in [&mut self.delayed, &mut self.before_exec].into_iter().zip(limits_ns) {
@@ -126,7 +126,7 @@ impl Flusher {
         if is_replica {
             replication::fill_replica(core, index);
         }
-        let now_ms = core.env.now_ms();
+        let now_ms = core.env.steady_ms();
         let Core { blocked, clients, held_replies, scheduler, .. } = core;
         let Some(client) = clients.get_mut(index) else { return };
         if client.expects_more_replies() {

@@ -92,7 +92,7 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
         Ok::<_, Infallible>(config)
     });
     if !core.data.is_imported() {
-        core.shared.replication.demotions().note(None, core.env.now_ms());
+        core.shared.replication.demotions().note(None, core.env.bus_now());
     }
     change_source(core, address.is_some(), address);
     core.on_cores(&core.all_cores(), |core| core.adopt_config(version, config.clone()));
@@ -114,7 +114,7 @@ fn change_source(core: &mut Core, is_imported: bool, address: Option<Address>) {
         notice!("A slot is being moved with MIGRATE. A full synchronization will end that.");
         core.replication.change_process(Shared::break_history);
     }
-    let (source, now_ms) = (address.map(Source::new), core.env.now_ms());
+    let (source, now_ms) = (address.map(Source::new), core.env.steady_ms());
     let id = source.as_ref().map(|source| source.id);
     let is_promoted = core.data.is_imported() && !is_imported;
     core.replication.change_process(|shared| shared.set_source(source, is_promoted, now_ms));

@@ -22,7 +22,7 @@ use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Run, ServerCo
 pub(super) use outbox::tie;
 pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
-use runtime::clock::{self, TscInstant};
+use runtime::clock::TscInstant;
 
 use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
@@ -186,7 +186,7 @@ fn prepare_logs(core: &mut Core, all: &mut Pieces) -> Result<(), Refusal> {
         messengers.for_each(|piece| piece.needs = Admits::Writes);
     }
     // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
-    let (now_ms, pulses) = (clock::unix_ms(), core.mesh.pulses());
+    let (now_ms, pulses) = (core.env.bus_now(), core.mesh.pulses());
     let is_stuck = pulses.is_any_late(now_ms)
         && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms));
     if is_stuck { Err(Refusal::Closed) } else { Ok(()) }

@@ -78,7 +78,7 @@ async fn log_in_on(mut link: Link, core: &RefCell<Core>, source: NodeId) -> Resu
 
 fn connect_to_core(core: &RefCell<Core>, source: NodeId) -> io::Result<(SessionId, Link)> {
     let core = &mut *core.borrow_mut();
-    let (user, now_ms) = (core.access.users().default_user().clone(), core.env.now_ms());
+    let (user, now_ms) = (core.access.users().default_user().clone(), core.env.steady_ms());
     let (session, channel) = core.clients.connect_task(&format!("{source}:0"), user, now_ms)?;
     Ok((session, Link::new(channel, patience(core))))
 }

@@ -53,7 +53,7 @@ pub struct Progress {
     stage: Stage,
     /// When this stage began, by the clock of the bus.
     since_ms: u64,
-    /// When the source last sent something, unix ms.
+    /// When the source last sent something, steady ms.
     heard_ms: u64,
     /// The seconds since then. They are counted, so that a change of the system clock does not matter.
     silent_s: u32,

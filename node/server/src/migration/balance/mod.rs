@@ -115,7 +115,7 @@ pub struct Balance {
     cooldown: u32,
     /// Whether this core finds too many ranges in the process.
     merges: bool,
-    /// When slots were moved during the last minute, unix ms.
+    /// When slots were moved during the last minute, steady ms.
     moves: VecDeque<u64>,
 }
 

@@ -126,5 +126,5 @@ fn admit_move(core: &mut Core, plan: &Move) -> bool {
         return false;
     }
     balance.cool_down(probe::limit(COOLDOWN, 1));
-    balance.count_move(core.env.now_ms(), config.slot_balance_moves_per_minute)
+    balance.count_move(core.env.steady_ms(), config.slot_balance_moves_per_minute)
 }

@@ -233,12 +233,12 @@ fn await_replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         offset: core.replication.offset(),
         process_offset: None,
         replicas: 0,
-        deadline_ms: Some(core.env.now_ms().saturating_add(timeout_ms)),
+        deadline_ms: Some(core.env.steady_ms().saturating_add(timeout_ms)),
         kind: WaitKind::MovedKeys,
     };
     core.migration.migrate.senders.end(call.client.session());
     core.aof.hurry();
-    if core.replication.has_reached(&core.cluster, &core.aof, &wait) {
+    if core.replication.has_reached(&core.env, &core.cluster, &core.aof, &wait) {
         call.client.reply_mut().ok();
     } else {
         core.replication.begin_wait(wait);

@@ -47,7 +47,7 @@ pub fn unsynced_before(core: &mut Core, slot: Slot, action: SetSlot) -> Option<u
         }
     };
     let Emptied { position, offset, .. } = lets_go.then(|| note_if_emptied(core, slot))??;
-    let is_replicated = core.replication.electable_replicas_have(&core.cluster, offset);
+    let is_replicated = core.replication.electable_replicas_have(&core.env, &core.cluster, offset);
     (core.aof.is_syncing_up_to(position) || !is_replicated).then_some(position)
 }
 
@@ -63,10 +63,10 @@ pub fn await_emptied(core: &mut Core, call: &mut Call<'_>, slot: Slot, reply: &'
         offset,
         process_offset: None,
         replicas: 0,
-        deadline_ms: Some(core.env.now_ms() + SYNC_PATIENCE.as_millis() as u64),
+        deadline_ms: Some(core.env.steady_ms() + SYNC_PATIENCE.as_millis() as u64),
         kind: WaitKind::EmptySlot { position, reply },
     };
-    if core.replication.has_reached(&core.cluster, &core.aof, &wait) {
+    if core.replication.has_reached(&core.env, &core.cluster, &core.aof, &wait) {
         return false;
     }
     probe::mark(Mark::EmptiedSlotAwaitsLogs);

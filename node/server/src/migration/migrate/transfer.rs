@@ -71,7 +71,7 @@ pub(super) async fn transfer(core: &RefCell<Core>, job: &Job) -> Outcome {
         if broken.is_none() {
             target.db = refused.is_none().then_some(job.args.db);
             let mut core = core.borrow_mut();
-            let now_ms = core.env.now_ms();
+            let now_ms = core.env.steady_ms();
             core.migration.migrate.idle_connections.give(&job.args.host, job.args.port, target, now_ms);
         }
         let error = match (refused, broken) {

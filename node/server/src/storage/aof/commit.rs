@@ -174,7 +174,7 @@ fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
     }
     let fsyncs = if policy == AppendFsync::Always { fsyncs_needed(writer) } else { 0 };
     if is_due || policy == AppendFsync::EverySec {
-        core.aof.add_sync_point(offset, core.env.now_ms(), is_due);
+        core.aof.add_sync_point(offset, core.env.steady_ms(), is_due);
     }
     fsyncs
 }

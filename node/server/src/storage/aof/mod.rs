@@ -459,7 +459,7 @@ impl Aof {
             return;
         };
         let is_due =
-            |(last, _): &(u64, u64)| now_ms.abs_diff(self.sync_point_ms) >= SYNC_POINT_MS && *last < position;
+            |(last, _): &(u64, u64)| now_ms >= self.sync_point_ms + SYNC_POINT_MS && *last < position;
         if begins_sync || self.links.is_some() && self.sync_points.back().is_none_or(is_due) {
             self.sync_points.push_back((position, offset));
             self.sync_point_ms = now_ms;

@@ -131,7 +131,7 @@ pub async fn restore_position(core: &RefCell<Core>) {
                 point.offset,
                 point.id.escape_ascii()
             );
-            let (is_master, now_ms) = (!core.data.is_imported(), core.env.now_ms());
+            let (is_master, now_ms) = (!core.data.is_imported(), core.env.steady_ms());
             core.replication.change_process(|shared| shared.restore(point, is_master, now_ms));
             core.on_cores(&core.all_cores(), Core::update_recording);
         }
