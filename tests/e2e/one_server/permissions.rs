@@ -163,3 +163,16 @@ fn an_exec_without_permission_ends_its_transaction() {
     expect(&mut client, "MULTI;SET a 1;EXEC", "-EXECABORT Transaction discarded because of: NOPERM");
     expect(&mut client, "EXISTS a", ":0");
 }
+
+#[test]
+fn a_transaction_does_not_change_the_rules_for_an_earlier_script() {
+    let server = Server::start(2, &["--ingress-move-clients", "no"]);
+    let client = &mut server.client_on(0);
+    for count in 1..=20 {
+        expect(client, "ACL SETUSER default +incr", "+OK");
+        let script = "EVAL return(redis.call('incr',KEYS[1])) 1 a";
+        let lines = [script, "MULTI", "ACL SETUSER default -incr", "EXEC"];
+        client.send(&lines.map(|line| kit::encode(&Vec::from_iter(line.split(' ')))).concat());
+        assert_eq!(lines.map(|_| super::next(client))[0], format!(":{count}"));
+    }
+}

@@ -3,7 +3,6 @@
 use runtime::ring::ClientRing;
 
 use crate::client::affinity::{Departure, MovingClient};
-use crate::connections::permissions;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::sized_message::SizedMessage;
@@ -26,7 +25,6 @@ pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
 
 /// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
 pub fn adopt_client(core: &mut Core, moving: MovingClient) {
-    permissions::update_users(core);
     core.clients.adopt(&core.env, &core.access, moving);
     end_move(core);
 }

@@ -169,8 +169,7 @@ fn session_line(core: &mut Core, session: SessionId) -> String {
     line
 }
 
-/// Takes the newest users of the process if they have changed. Called once per event loop iteration, before its
-/// requests run.
+/// Takes the newest users of the process if they have changed. `process::users` says when.
 #[inline]
 pub fn update_users(core: &mut Core) {
     if core.env.process().users().version() != core.access.users_version() {

@@ -5,6 +5,7 @@ use base::probe::{self, Mark};
 
 use crate::client::postponed::Postponed;
 use crate::connections::log_clients::send_log_client;
+use crate::connections::permissions::update_users;
 use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
@@ -19,6 +20,7 @@ impl Core {
         let mut any = self.mesh.gates().has_pieces_up_to(pieces);
         while let Some((core, message)) = self.mesh.next() {
             any = true;
+            update_users(self);
             ingress::run_pieces(self, self.mesh.pieces_seen());
             match message {
                 Message::Requests(frames) => {

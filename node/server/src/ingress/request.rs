@@ -80,8 +80,8 @@ pub fn choose_path(
     }
     // Users, directives, pauses and the cache of scripts change on all cores at once, also for commands that are under way.
     let changes_all =
-        command.has(table::ADMIN) || matches!(command.run, Run::Server(ServerCommand::ScriptFlush));
-    if changes_all && client.has_reply_queue() {
+        |row: CommandRef| row.has(table::ADMIN) || matches!(row.run, Run::Server(ServerCommand::ScriptFlush));
+    if runs_any(client, command, changes_all) && client.has_reply_queue() {
         return None;
     }
     let is_in_outbox = client.ahead() == core.ingress.outbox.ahead();
@@ -234,11 +234,16 @@ pub fn vote(core: &Core, client: &mut Client, command: CommandRef, args: &Args<'
 /// Whether a request looks for clients on all cores.
 fn is_census(client: &Client, command: CommandRef) -> bool {
     use ServerCommand::{ClientKill, ClientList, ClientTracking, ClientUnblock};
-    let looks = |row: CommandRef| {
+    runs_any(client, command, |row| {
         matches!(row.run, Run::Server(ClientKill | ClientList | ClientTracking | ClientUnblock))
-    };
-    let mut queue = client.transaction().into_iter().flat_map(Transaction::queue);
-    looks(command) || command.cross_core == CrossCore::Exec && queue.any(|queued| looks(queued.command))
+    })
+}
+
+/// Whether `command`, or one that it runs as EXEC, passes `test`.
+#[inline(always)]
+fn runs_any(client: &Client, command: CommandRef, test: impl Fn(CommandRef) -> bool) -> bool {
+    let queue = || client.transaction().into_iter().flat_map(Transaction::queue);
+    test(command) || command.cross_core == CrossCore::Exec && queue().any(|queued| test(queued.command))
 }
 
 /// Whether a request must be atomic on any cores, through the gates or under the coordinator lock.

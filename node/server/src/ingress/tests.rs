@@ -539,3 +539,13 @@ fn script_exists_asks_no_sibling_for_scripts_that_this_core_has() {
     assert_eq!(pair.send(&format!("SCRIPT EXISTS {sha} 0")), "");
     assert_eq!(pair.exchange(), "*2 :1 :0");
 }
+
+#[test]
+fn a_script_on_a_sibling_has_the_rules_that_hold_at_its_place_in_the_pipeline() {
+    let script = "EVAL return(redis.call('incr',KEYS[1])) 1 a";
+    let mut pair = Pair::with_open_gates();
+    pair.send_pipeline(&["ACL SETUSER default -incr", script, "PING"]);
+    assert!(pair.exchange().starts_with("+OK -ERR ACL failure in script"));
+    assert_eq!(pair.send("ACL SETUSER default +incr"), "+OK");
+    assert_eq!(pair.request(script), ":1");
+}

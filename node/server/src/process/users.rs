@@ -3,9 +3,9 @@
 //! Two clients may change users on two cores at the same time, so a change is made under a lock, on the newest set. To
 //! check a command, a core needs no lock: it holds a reference to the set.
 //!
-//! Once per event loop iteration, before it runs any request, a core compares version numbers and takes the newer set.
-//! After a client got OK from ACL SETUSER, the change therefore applies on every core: what the client sends next can
-//! arrive only in a later iteration.
+//! A core compares version numbers and takes the newer set between the arrival of a request and its run: at the start of an
+//! iteration for its own clients, and before each message, piece or job of a sibling. After a client got OK from ACL SETUSER,
+//! the change therefore applies on every core.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};

@@ -8,6 +8,7 @@ use runtime::clock;
 
 use crate::blocking::serve_local_waiters;
 use crate::command::Demand;
+use crate::connections::permissions::update_users;
 use crate::core::Core;
 use crate::eviction::make_room;
 use crate::exec::admission;
@@ -127,6 +128,7 @@ pub fn run_pieces(core: &mut Core, count: u64) {
         core.data.set_expired_keys(ExpiredKeys::Keep);
         return;
     }
+    update_users(core);
     let mut reply = Reply::with_buffer(core.clients.take_buffer(), Proto::default());
     let interrupted = core.telemetry.begin_request(0);
     core.telemetry.timer().stop();
