@@ -347,3 +347,29 @@ fn the_mark_of_an_early_promotion_must_be_written_and_follows_the_files() {
         assert!(log.contains("promoted before its AOF was complete"), "{log}");
     }
 }
+
+#[test]
+fn a_script_does_not_depend_on_the_role_of_the_core_of_its_client() {
+    let source = masters(2);
+    let mixed = replicas(&source, 2, &[0, 1]);
+    expect(&mut mixed.core(1), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    expect(&mut mixed.client(), "CONFIG SET ingress-standalone yes ingress-move-clients no", "+OK");
+    let write = "redis.call('SET', 'job:'..ARGV[1], 1)";
+    for mut client in clients(&mixed) {
+        let client = &mut client;
+        wait_until("core 1 is a master", || client.line("SET a 1") == Value::ok());
+        expect(client, "MULTI;SET a 1;EVAL \"return 1\" 0;EXEC", "*[+OK, :1]");
+        for shebang in ["", "#!lua\\n"] {
+            let script = format!("EVAL \"{shebang}return {write}\" 0 {{a}}");
+            expect(client, &script, "+OK");
+            expect(client, &format!("MULTI;{script};EXEC"), "*[+OK]");
+        }
+        // The second key is in the other process.
+        expect(
+            client,
+            &format!("EVAL \"redis.call('SET', KEYS[1], 1) {write}\" 1 {{a}}1 {{b}}"),
+            "-TRYAGAIN",
+        );
+        expect(client, "EXISTS {a}1", ":0");
+    }
+}

@@ -38,6 +38,8 @@ pub struct Reach {
     /// `ingress-parallel-scripts` is `tagged`.
     expects_tags: bool,
     is_assumed: bool,
+    /// The slots of concatenated names that are assumed to stay with a hash tag, or not to be used.
+    doubtful: Vec<Slot>,
 }
 
 fn has_tag(key: &[u8]) -> bool {
@@ -101,7 +103,9 @@ impl Reach {
         for &(ref source, usage) in &Summary::of(code.text()).keys {
             // A joined name may be that of a branch which does not run, and must not get a request with hash tags refused.
             let is_assumed = stays && matches!(source, Source::Joined(_));
-            if let Some(names) = source.names([keys, rest]).filter(|_| !is_assumed) {
+            let mut names = source.names([keys, rest]);
+            self.doubtful.extend(names.take_if(|_| is_assumed).iter().flatten().map(|name| key_slot(name)));
+            if let Some(names) = names {
                 for key in names.iter().map(|name| &**name) {
                     self.add_key(key, !matches!(source, Source::Declared(_)) && !keys.contains(&key), usage);
                 }
@@ -161,7 +165,8 @@ impl Reach {
 
     /// The slots of the undeclared keys of a request that writes, with `None` for any slot.
     pub fn undeclared_slots(&self) -> impl Iterator<Item = Option<Slot>> {
-        self.vital().filter(|access| access.is_undeclared).map(|access| access.slot)
+        let doubtful = self.vital().next().into_iter().flat_map(|_| &self.doubtful).copied().map(Some);
+        self.vital().filter(|access| access.is_undeclared).map(|access| access.slot).chain(doubtful)
     }
 
     /// Refuses the request if one of its commands could fail because MIGRATE has moved a slot of this node in part.

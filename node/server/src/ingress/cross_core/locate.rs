@@ -178,6 +178,15 @@ pub fn admit_across_cores(
         ask_cores(core, &cores, question, ask)?;
     }
     match &keys_of(command, args)[..] {
+        // The role of the client's core must not matter. The owners of the keys that it uses check each call.
+        [] if command.is_script()
+            && core.cluster.myself().is_replica()
+            && !core.cluster.is_process_of_replicas() =>
+        {
+            let may_write = if demand.flags & table::WRITE != 0 { table::MAY_REPLICATE } else { 0 };
+            let flags = demand.flags & !table::WRITE | may_write | table::STALE;
+            admission::check_owner(core, Demand { flags, ..demand }, false)
+        }
         [] => admission::check_owner(core, demand, false),
         keys => locate(core, demand, keys, context).map(drop),
     }

@@ -1,6 +1,7 @@
 //! Refuses a request that could be applied in part, although each of its commands is admitted.
 
 use base::probe::{self, Mark};
+use cluster::Owner;
 use commands::table::{self, CommandRef, CrossCore, Lend};
 use commands::{Args, CommandResult, Error};
 
@@ -92,8 +93,12 @@ fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResu
     if allows_one_slot && reach.is_assumed() && !core.coordinator.require_all() {
         return Err(route::TRY_AGAIN);
     }
-    let core_of = |slot| route::serving_core(&core.cluster, core.env.index(), slot);
-    if lacks_slots && reach.undeclared_slots().any(|slot| slot.and_then(core_of).is_none()) {
+    let is_in_process = |slot| match core.cluster.owner(slot) {
+        Owner::Me => true,
+        Owner::Node(node) => route::core_of_node(&core.cluster, node).is_some(),
+        Owner::None => false,
+    };
+    if lacks_slots && !reach.undeclared_slots().all(|slot| slot.is_some_and(is_in_process)) {
         return Err(KEYS_ELSEWHERE);
     }
     if !may_move {
