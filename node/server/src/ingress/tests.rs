@@ -549,3 +549,17 @@ fn a_script_on_a_sibling_has_the_rules_that_hold_at_its_place_in_the_pipeline() 
     assert_eq!(pair.send("ACL SETUSER default +incr"), "+OK");
     assert_eq!(pair.request(script), ":1");
 }
+
+#[test]
+fn a_burst_of_notifications_fits_into_the_queue_to_a_sibling() {
+    let mut pair = Pair::new(|config| {
+        config.ringmaster.ingress_port = 6000;
+        config.keyspace.notify_keyspace_events = config::notify::KEYEVENT | config::notify::STRING;
+    });
+    pair.request("SUBSCRIBE __keyevent@0__:set");
+    pair.cores[1].update_event_recording();
+    let keys = (1000..2000).map(|n| format!("{{a}}{n}"));
+    pair.ask_sibling(&keys.clone().fold("MSET".to_owned(), |line, key| format!("{line} {key} 1")));
+    let events = keys.map(|key| format!("*3 $7 message $18 __keyevent@0__:set $7 {key}"));
+    assert!(pair.exchange() == Vec::from_iter(events).join(" "));
+}

@@ -334,6 +334,17 @@ impl<M: Payload> Mesh<M> {
         }
     }
 
+    /// Lets `extend` add to the last notice for `core`, if that is not in the queue yet. Returns whether it has.
+    pub fn extend_last(&mut self, core: u16, extend: impl Fn(&mut M) -> bool) -> bool {
+        let last = self.peers[usize::from(core)].as_mut().and_then(|peer| peer.backlog.back_mut());
+        last.is_some_and(|last| {
+            self.unsent.notices -= last.notice_bytes();
+            let is_extended = last.change(extend);
+            self.unsent.notices += last.notice_bytes();
+            is_extended
+        })
+    }
+
     /// Sends a message after all commands written so far.
     pub fn send_in_order(&mut self, core: u16, message: impl Into<SizedMessage<M>>) {
         if let Some(peer) = self.address(core).filter(|peer| !peer.requests.is_empty()) {

@@ -64,6 +64,13 @@ impl<M: Payload> SizedMessage<M> {
         SizedMessage { message: M::replies(frames), bytes }
     }
 
+    /// Changes the message, and measures that.
+    pub(super) fn change<R>(&mut self, change: impl Fn(&mut M) -> R) -> R {
+        let (result, bytes) = allocator::measure_allocation(|| change(&mut self.message));
+        self.bytes += bytes;
+        result
+    }
+
     /// The memory that it holds, in bytes.
     pub(super) fn bytes(&self) -> isize {
         self.bytes

@@ -6,25 +6,48 @@
 //! A client of the ingress port sees the process as one server, but its subscriptions are stored on the core that
 //! accepted it. So each core also sends its messages to the ingress clients of all other cores.
 
-use base::{Slot, key_slot};
+use base::{Slot, key_slot, probe};
 use bytes::Bytes;
 use cluster::{Cluster, Owner};
+use commands::Args;
+use resp::Limits;
 
 use crate::core::Core;
 use crate::core::message::Message;
+use crate::mesh::Mesh;
 use crate::pubsub::Kind;
 use crate::pubsub::deliver::{end_shard_channels, publish_here};
 use crate::pubsub::interests::{Audience, Published};
 use crate::route::core_of_node;
 
-/// A message to another core.
-fn published(kind: Kind, channel: &[u8], message: &[u8], audience: Audience) -> Message {
-    Message::Published(Box::new(Published {
-        kind,
-        channel: channel.into(),
-        message: message.into(),
-        audience,
-    }))
+/// Up to this size in bytes, published messages travel together. One by one, a burst would fill the queue to their core.
+const BATCH_MAX: usize = 4096;
+
+/// Sends a message to the subscribers on a sibling.
+fn send(mesh: &mut Mesh<Message>, to: u16, kind: Kind, audience: Audience, words: [&[u8]; 2]) {
+    let len = Args::new(&words).request_len();
+    let is_added = mesh.extend_last(to, |last| {
+        let Message::Published(last) = last else { return false };
+        let fits = (last.kind, last.audience) == (kind, audience)
+            && last.frames.len() + len <= probe::limit(BATCH_MAX, 128);
+        fits.then(|| resp::write_command(&mut last.frames, words.iter())).is_some()
+    });
+    if !is_added {
+        mesh.send(to, || {
+            let mut frames = Vec::with_capacity(len);
+            resp::write_command(&mut frames, words.iter());
+            Message::Published(Box::new(Published { kind, frames, audience }))
+        });
+    }
+}
+
+/// The channels and messages in the frames from a sibling.
+pub(super) fn each_message(mut frames: &[u8]) -> impl Iterator<Item = [&[u8]; 2]> {
+    std::iter::from_fn(move || {
+        let (limits, mut words) = (Limits { bulk_max: i64::MAX, authenticated: true }, [&[][..]; 2]);
+        frames = &frames[resp::parse_complete(frames, &limits, |word| words = [words[1], word])?..];
+        Some(words)
+    })
 }
 
 /// PUBLISH and SPUBLISH: sends a message to subscribers here, on other cores and on other nodes. Returns the number of
@@ -68,7 +91,7 @@ pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message:
     }
     for core_index in core.shared.subscribers(channel).filter(|core_index| *core_index != core.env.index()) {
         let Some(audience) = audience_at(core, core_index, kind) else { continue };
-        core.mesh.send(core_index, || published(kind, channel, message, audience));
+        send(&mut core.mesh, core_index, kind, audience, [channel, message]);
     }
 }
 
@@ -77,7 +100,7 @@ pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message:
 pub(super) fn publish_to_ingress(core: &mut Core, channel: &[u8], message: &Bytes) {
     let listens = |core_index: &u16| core.shared.directory.has_ingress_listeners(*core_index);
     for core_index in core.shared.subscribers(channel).filter(|it| *it != core.env.index()).filter(listens) {
-        core.mesh.send(core_index, || published(Kind::Channel, channel, message, Audience::Ingress));
+        send(&mut core.mesh, core_index, Kind::Channel, Audience::Ingress, [channel, message]);
     }
 }
 
@@ -92,10 +115,12 @@ fn audience_at(core: &Core, core_index: u16, kind: Kind) -> Option<Audience> {
     }
 }
 
-/// Another core sent a message for this core's subscribers.
+/// Another core sent messages for this core's subscribers.
 pub fn on_published(core: &mut Core, published: Published) {
-    let Published { kind, channel, message, audience } = published;
-    publish_here(core, kind, &channel, &message.into(), audience);
+    let frames = Bytes::from(published.frames);
+    for [channel, message] in each_message(&frames) {
+        publish_here(core, published.kind, channel, &frames.slice_ref(message), published.audience);
+    }
 }
 
 /// This core may belong to another shard now. Ends subscriptions to shard channels whose slots its shard does not

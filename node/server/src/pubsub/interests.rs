@@ -25,11 +25,11 @@ pub struct Interests {
     pub(super) all_commands: bool,
 }
 
-/// A published message for the subscribers of another core.
+/// Published messages for the subscribers of another core.
 pub struct Published {
     pub(super) kind: Kind,
-    pub(super) channel: Box<[u8]>,
-    pub(super) message: Box<[u8]>,
+    /// Channels with their messages, each pair in the form of a request.
+    pub(super) frames: Vec<u8>,
     pub(super) audience: Audience,
 }
 

@@ -5,12 +5,11 @@
 
 use bytes::Bytes;
 use commands::Args;
-use resp::Limits;
-use smallvec::SmallVec;
 
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::mesh::gates::Pieces;
+use crate::pubsub::cross_core::each_message;
 use crate::pubsub::interests::Audience;
 use crate::pubsub::{Kind, publish_here, publish_on_bus};
 
@@ -47,12 +46,9 @@ pub fn post(core: &mut Core) {
 }
 
 /// Sends the messages of a posted piece to the subscribers on this core.
-pub fn deliver_posted(core: &mut Core, mut frames: &[u8]) {
-    let (limits, mut words) = (Limits { bulk_max: i64::MAX, authenticated: true }, SmallVec::<[_; 2]>::new());
-    while let Some(len) = resp::parse_complete(frames, &limits, |word| words.push(word)) {
-        publish_here(core, Kind::Channel, words[0], &Bytes::copy_from_slice(words[1]), Audience::All);
-        frames = &frames[len..];
-        words.clear();
+pub fn deliver_posted(core: &mut Core, frames: &[u8]) {
+    for [channel, message] in each_message(frames) {
+        publish_here(core, Kind::Channel, channel, &Bytes::copy_from_slice(message), Audience::All);
     }
 }
 
