@@ -426,3 +426,12 @@ fn change_user_of_waiter(change: &str, reply: &str, check: fn(&mut Client)) {
     assert!(waiter.read().is_none_or(|reply| reply == Value::ok()));
     check(&mut waiter);
 }
+
+#[test]
+fn idle_cores_take_no_write_when_the_memory_is_full() {
+    let server = Server::start(4, &["--maxmemory", "20mb", "--ingress-move-clients", "no"]);
+    let client = &mut server.client_on(0);
+    expect(client, "SETRANGE b 30000000 x", ":");
+    expect(client, "SET b 1", "-OOM");
+    expect(client, "MSET a 1 d 1", "-OOM");
+}

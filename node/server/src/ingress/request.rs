@@ -241,7 +241,7 @@ fn is_census(client: &Client, command: CommandRef) -> bool {
 
 /// Whether `command`, or one that it runs as EXEC, passes `test`.
 #[inline(always)]
-fn runs_any(client: &Client, command: CommandRef, test: impl Fn(CommandRef) -> bool) -> bool {
+pub(super) fn runs_any(client: &Client, command: CommandRef, test: impl Fn(CommandRef) -> bool) -> bool {
     let queue = || client.transaction().into_iter().flat_map(Transaction::queue);
     test(command) || command.cross_core == CrossCore::Exec && queue().any(|queued| test(queued.command))
 }

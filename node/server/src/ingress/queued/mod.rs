@@ -32,6 +32,7 @@ use crate::eviction::may_refuse_writes;
 use crate::ingress::count_call;
 use crate::ingress::cross_core::owner_of;
 use crate::ingress::queued::plan::Plan;
+use crate::ingress::request::runs_any;
 use crate::mesh::gates::{Admits, Pieces, Refusal};
 use crate::process::env::Env;
 use crate::pubsub;
@@ -84,16 +85,19 @@ fn may_fill(command: CommandRef) -> bool {
 /// Whether a request must wait until the earlier ones of its client have run. A transaction is never refused once it is
 /// queued, so a whole pipeline of them could pass the gates before the first has filled the memory.
 pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRef) -> bool {
-    let mut queue = client.transaction().into_iter().flat_map(|transaction| transaction.queue());
-    may_refuse_writes(env.config())
-        && client.has_reply_queue()
-        && (command.has(DENYOOM) || queue.any(|queued| queued.command.has(DENYOOM)))
+    may_refuse_writes(env.config()) && client.has_reply_queue() && needs_memory(client, command)
+}
+
+fn needs_memory(client: &Client, command: CommandRef) -> bool {
+    runs_any(client, command, |row| row.has(DENYOOM))
 }
 
 /// Queues a request, or postpones it. Returns false if it cannot, and then nothing has happened.
 pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
     let plan = match command.cross_core {
         _ if core.env.process().core_count() == 1 => None,
+        // The gate of an idle sibling does not show that yet.
+        _ if core.eviction.is_out_of_memory() && needs_memory(client, command) => None,
         CrossCore::Exec => Plan::of_transaction(core, client),
         _ if command.may_block(args) => None,
         _ => Plan::of_command(core, client, command, args),
