@@ -58,12 +58,12 @@ impl Cluster {
     }
 
     /// The core of this process that owns `slot`, if it is another core and no further checks are needed: the cluster
-    /// state is ok, the slot is not migrating or importing, and this node is a master.
+    /// state is ok, and the slot is not migrating or importing.
     #[inline]
     pub fn serving_sibling(&self, slot: Slot) -> Option<u16> {
         let core = self.nodes[self.slots.owner(slot)?].core;
         let moves = self.migrating_to(slot).is_some() || self.importing_from(slot).is_some();
-        core.filter(|_| self.is_ok() && self.myself().is_master() && !moves)
+        core.filter(|_| self.is_ok() && !moves)
     }
 
     /// Prefetches the data for [`Cluster::owner`], because the table of all slots may not stay in the CPU cache.

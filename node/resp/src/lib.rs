@@ -11,6 +11,7 @@ mod command;
 mod inline;
 mod reply;
 mod reply_parser;
+mod reply_reader;
 mod request;
 mod short;
 
@@ -19,5 +20,6 @@ pub use command::{write_command, write_header, write_words};
 pub use inline::{quote, split_line, word};
 pub use reply::{BLOB_MIN, Deferred, Mark, Proto, Reply, Segment};
 pub use reply_parser::{NotResp, ParsedReply, ReplyHeader, parse_header, parse_reply};
+pub use reply_reader::ReplyReader;
 pub use request::{Limits, Parsed, Parser, ProtocolError, parse_complete, peek_key};
 pub use short::append_short;

@@ -132,12 +132,18 @@ impl Reply {
 
     /// All pieces in order.
     pub fn segments(&self) -> impl Iterator<Item = Segment<'_>> {
-        let ends = self.blobs.iter().map(|(at, _)| *at).chain([self.bytes.len()]);
-        let starts = [0].into_iter().chain(self.blobs.iter().map(|(at, _)| *at));
-        let texts = starts.zip(ends).map(|(from, to)| Segment::Bytes(&self.bytes[from..to]));
-        let blobs = self.blobs.iter().map(|(_, blob)| Some(Segment::Blob(blob))).chain([None]);
-        let pieces = texts.zip(blobs).flat_map(|(text, blob)| [Some(text), blob]).flatten();
-        pieces.filter(|s| !matches!(s, Segment::Bytes([])))
+        (0..).map_while(|index| self.segment(index)).filter(|segment| !matches!(segment, Segment::Bytes([])))
+    }
+
+    /// Plain bytes, which may be none, alternate with shared values.
+    #[inline]
+    pub(crate) fn segment(&self, index: usize) -> Option<Segment<'_>> {
+        let blob = self.blobs.get(index / 2);
+        if index % 2 == 1 {
+            return blob.map(|(_, blob)| Segment::Blob(blob));
+        }
+        let start = if index == 0 { 0 } else { self.blobs.get(index / 2 - 1)?.0 };
+        Some(Segment::Bytes(&self.bytes[start..blob.map_or(self.bytes.len(), |(at, _)| *at)]))
     }
 
     /// Appends everything to `out`, with copies of the shared values.

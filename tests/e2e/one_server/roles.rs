@@ -349,7 +349,7 @@ fn the_mark_of_an_early_promotion_must_be_written_and_follows_the_files() {
 }
 
 #[test]
-fn a_script_does_not_depend_on_the_role_of_the_core_of_its_client() {
+fn a_request_does_not_depend_on_the_role_of_the_core_of_its_client() {
     let source = masters(2);
     let mixed = replicas(&source, 2, &[0, 1]);
     expect(&mut mixed.core(1), "CLUSTER FAILOVER TAKEOVER", "+OK");
@@ -358,6 +358,9 @@ fn a_script_does_not_depend_on_the_role_of_the_core_of_its_client() {
     for mut client in clients(&mixed) {
         let client = &mut client;
         wait_until("core 1 is a master", || client.line("SET a 1") == Value::ok());
+        let locked = client.info("ringmaster_ingress_requests_locked");
+        expect(client, "MSET a 1 d 2;MULTI;INCR a;EXEC;RENAME a d;MGET d d", "*[2, 2]");
+        assert_eq!(client.info("ringmaster_ingress_requests_locked"), locked);
         expect(client, "MULTI;SET a 1;EVAL \"return 1\" 0;EXEC", "*[+OK, :1]");
         for shebang in ["", "#!lua\\n"] {
             let script = format!("EVAL \"{shebang}return {write}\" 0 {{a}}");
@@ -371,5 +374,23 @@ fn a_script_does_not_depend_on_the_role_of_the_core_of_its_client() {
             "-TRYAGAIN",
         );
         expect(client, "EXISTS {a}1", ":0");
+    }
+}
+
+#[test]
+fn a_shard_message_reaches_the_ingress_of_the_master_and_of_its_replicas_once() {
+    let source = masters(2);
+    let copy = replicas(&source, 3, &[1, 1]);
+    let script = "EVAL return(redis.call('SPUBLISH',ARGV[1],1)) 0 b";
+    assert!(copy.client().line(script).text().contains("non local key"));
+    let mut subscribers = Vec::from_iter(clients(&source).chain(clients(&copy).take(2)));
+    subscribers.iter_mut().for_each(|client| expect(client, "SSUBSCRIBE a", "*[ssubscribe"));
+    for (n, mut client) in (0..).zip([copy.client_on(0), copy.client_on(1), copy.core(1), source.client()]) {
+        for line in [format!("SPUBLISH a {n}"), format!("MULTI;SPUBLISH a {n};EXEC")] {
+            expect(&mut client, &line, "");
+            subscribers
+                .iter_mut()
+                .for_each(|client| assert_eq!(next(client), format!("*[smessage, a, {n}]")));
+        }
     }
 }

@@ -42,7 +42,8 @@ pub(crate) fn getrange(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     }
     let range = first as usize..last as usize + 1;
     match string {
-        StrRef::Blob(blob) => ctx.reply.blob(&blob.slice(range)),
+        // A write copies the whole string while a reply shares any of it.
+        StrRef::Blob(blob) if range.len() >= blob.len() / 2 => ctx.reply.blob(&blob.slice(range)),
         _ => ctx.reply.bulk(&string.as_bytes(&mut IntText::default())[range]),
     }
     Ok(())

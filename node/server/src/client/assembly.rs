@@ -3,7 +3,7 @@
 //! A piece answers with the number of its core in two bytes, then the replies of its commands.
 
 use commands::table::SplitReply;
-use resp::{ParsedReply, Proto, Reply};
+use resp::{Proto, Reply, ReplyHeader, ReplyReader};
 use smallvec::SmallVec;
 
 /// A reply that waits for pieces.
@@ -13,7 +13,7 @@ pub struct Assembly {
     proto: Proto,
     pieces: usize,
     /// The replies that have come, in the order of their cores.
-    parts: SmallVec<[(u16, Vec<u8>); 2]>,
+    parts: SmallVec<[(u16, Reply); 2]>,
 }
 
 /// Which cores reply to each command of a transaction.
@@ -37,50 +37,45 @@ impl Steps {
         self.owners.extend_from_slice(owners);
     }
 
-    fn write(&self, parts: &[(u16, Vec<u8>)], reply: &mut Reply) {
-        let mut rests: SmallVec<[(u16, &[u8]); 8]> =
-            parts.iter().map(|(core, resp)| (*core, &resp[..])).collect();
+    fn write(&self, parts: &[(u16, Reply)], reply: &mut Reply) {
+        let mut readers: SmallVec<[_; 8]> =
+            parts.iter().map(|(core, part)| (*core, ReplyReader::new(part, size_of_val(core)))).collect();
         if self.is_exec {
             reply.array(self.commands.len());
         }
         let mut later = &self.owners[..];
         for &(merge, count) in &self.commands {
             let owners = later.split_off(..count).expect("each command has its owners");
-            let of_command = rests.iter_mut().filter(|(core, _)| owners.contains(core));
-            let replies: SmallVec<[(u16, &[u8]); 8]> = match self.is_exec {
-                true => of_command.map(|(core, rest)| (*core, take_reply(rest))).collect(),
-                false => of_command.map(|part| *part).collect(),
-            };
-            merge_split(merge, owners, &replies, reply);
+            merge_split(merge, owners, &mut readers, reply);
         }
     }
-}
-
-fn take_reply<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
-    let reply = ParsedReply::of(rest).expect("a piece replies to each of its commands").raw();
-    *rest = &rest[reply.len()..];
-    reply
 }
 
 /// Writes the reply of a command that has run on each core with the keys of that core. Its keys have these `owners`, and
-/// `replies` are those of the cores in ascending order.
-pub fn merge_split(merge: SplitReply, owners: &[u16], replies: &[(u16, &[u8])], reply: &mut Reply) {
-    if let Some((_, error)) = replies.iter().find(|(_, resp)| resp.starts_with(b"-")) {
-        return reply.raw(error);
-    }
-    match merge {
-        SplitReply::Same => reply.raw(replies[0].1),
-        SplitReply::Sum => {
-            reply.integer(replies.iter().filter_map(|(_, resp)| ParsedReply::of(resp)?.integer()).sum())
+/// their next replies are taken from `readers`, which are in the order of the cores.
+pub fn merge_split(
+    merge: SplitReply,
+    owners: &[u16],
+    readers: &mut [(u16, ReplyReader<'_>)],
+    reply: &mut Reply,
+) {
+    let mut own: SmallVec<[_; 8]> = readers.iter_mut().filter(|(core, _)| owners.contains(core)).collect();
+    match (own.iter().position(|(_, reader)| reader.is_error()), merge) {
+        (None, SplitReply::Sum) => {
+            let count = |header| if let ReplyHeader::Integer(count) = header { count } else { 0 };
+            reply.integer(own.iter_mut().map(|(_, reader)| count(reader.header())).sum());
         }
-        SplitReply::Values => {
-            let elements = |resp: &[u8]| resp.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
-            let mut rests: SmallVec<[&[u8]; 8]> =
-                replies.iter().map(|(_, resp)| &resp[elements(resp)..]).collect();
+        (None, SplitReply::Values) => {
+            own.iter_mut().for_each(|(_, reader)| _ = reader.header());
             reply.array(owners.len());
             for owner in owners {
-                let at = replies.binary_search_by_key(owner, |(core, _)| *core).expect("each owner replies");
-                reply.raw(take_reply(&mut rests[at]));
+                let at = own.binary_search_by_key(owner, |(core, _)| *core).expect("each owner replies");
+                own[at].1.value(Some(reply));
+            }
+        }
+        (failed, _) => {
+            for (at, (_, reader)) in own.iter_mut().enumerate() {
+                reader.value((at == failed.unwrap_or(0)).then_some(reply));
             }
         }
     }
@@ -93,15 +88,15 @@ impl Assembly {
     }
 
     /// Adds the answer of a piece. Returns the whole reply after the last one.
-    pub fn add(&mut self, answer: &[u8]) -> Option<Reply> {
-        let (tag, resp) = answer.split_first_chunk().expect("a piece begins with its tag");
-        let tag = u16::from_le_bytes(*tag);
+    pub fn add(&mut self, answer: Reply) -> Option<Reply> {
+        let tag = answer.segments().next().and_then(|first| first.bytes().first_chunk());
+        let tag = u16::from_le_bytes(*tag.expect("a piece begins with its tag"));
         let at = self.parts.partition_point(|(other, _)| *other < tag);
-        self.parts.insert(at, (tag, resp.to_vec()));
+        self.parts.insert(at, (tag, answer));
         if self.parts.len() < self.pieces {
             return None;
         }
-        let len: usize = self.parts.iter().map(|(_, resp)| resp.len()).sum();
+        let len: usize = self.parts.iter().map(|(_, part)| part.mark().0).sum();
         let mut reply = Reply::with_buffer(Vec::with_capacity(len + 32), self.proto);
         self.steps.write(&self.parts, &mut reply);
         Some(reply)
@@ -114,7 +109,8 @@ mod tests {
 
     fn whole(mut assembly: Assembly, answers: &[(u16, &str)]) -> String {
         let mut add = |(tag, resp): &(u16, &str)| {
-            assembly.add(&[&tag.to_le_bytes(), resp.replace(' ', "\r\n").as_bytes()].concat())
+            let answer = [&tag.to_le_bytes(), resp.replace(' ', "\r\n").as_bytes()].concat();
+            assembly.add(Reply::from_encoded(answer, Proto::Resp2))
         };
         let (last, earlier) = answers.split_last().unwrap();
         assert!(earlier.iter().all(|answer| add(answer).is_none()));

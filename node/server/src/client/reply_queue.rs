@@ -213,10 +213,8 @@ impl ReplyQueue {
         match self.entries.get_mut(at) {
             Some(entry @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *entry = ReplyEntry::done(resp),
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),
-            Some(ReplyEntry::Pieces(assembly)) => {
-                if let Some(whole) = assembly.add(resp) {
-                    self.entries[at] = ReplyEntry::Done(whole.into_buffer());
-                }
+            Some(ReplyEntry::Pieces(_)) => {
+                self.fill_long(reply_seq, Reply::from_encoded(resp.to_vec(), proto), proto)
             }
             Some(ReplyEntry::Gather(gather)) => {
                 if let Some(whole) = gather.add(resp, proto) {
@@ -230,7 +228,16 @@ impl ReplyQueue {
 
     /// Like [`ReplyQueue::fill`], for a large reply.
     pub fn fill_long(&mut self, reply_seq: u32, long: Reply, proto: Proto) {
-        match self.entries.get_mut(reply_seq.wrapping_sub(self.first_seq) as usize) {
+        let at = reply_seq.wrapping_sub(self.first_seq) as usize;
+        match self.entries.get_mut(at) {
+            Some(ReplyEntry::Pieces(assembly)) => {
+                if let Some(whole) = assembly.add(long) {
+                    self.entries[at] = match whole.as_plain() {
+                        Some(_) => ReplyEntry::Done(whole.into_buffer()),
+                        None => ReplyEntry::Long(Box::new(whole)),
+                    };
+                }
+            }
             Some(entry @ ReplyEntry::Pending) if long.as_plain().and_then(confirming_cores).is_none() => {
                 *entry = ReplyEntry::Long(Box::new(long))
             }

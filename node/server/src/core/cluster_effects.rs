@@ -17,7 +17,6 @@ use crate::core::Core;
 use crate::group;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
-use crate::pubsub::interests::Audience;
 use crate::{blocking, cluster_node, migration, pubsub, replication, storage, writes};
 
 impl Core {
@@ -159,11 +158,7 @@ impl Core {
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
             Effect::Publish { channel, message, sharded, forward } => {
                 let kind = if sharded { Kind::Shard } else { Kind::Channel };
-                let message = message.into();
-                pubsub::publish_here(self, kind, &channel, &message, Audience::All);
-                if forward {
-                    pubsub::publish_to_siblings(self, kind, &channel, &message);
-                }
+                pubsub::on_bus_message(self, kind, &channel, &message.into(), forward);
             }
         }
     }

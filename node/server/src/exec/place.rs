@@ -61,6 +61,7 @@ pub fn place_request(
     if is_ingress
         && !core.cluster.serves(slot)
         && !stays
+        && !client.is_readonly()
         && let Some(core_index) = core.cluster.serving_sibling(slot)
     {
         return Ok(Place::Sibling { core: core_index, slot, asking: false });

@@ -20,6 +20,15 @@ const LEND_MIN: usize = 256 * 1024;
 #[derive(Clone)]
 pub struct LentReply(Arc<[Bytes]>);
 
+impl LentReply {
+    /// The reply for the borrower.
+    pub fn to_reply(&self) -> Reply {
+        let mut reply = Reply::default();
+        (0..self.0.len()).for_each(|piece| reply.shared(Bytes::from_owner(Piece(self.clone(), piece))));
+        reply
+    }
+}
+
 struct Piece(LentReply, usize);
 
 impl AsRef<[u8]> for Piece {
@@ -82,8 +91,6 @@ impl LentReplies {
     /// The borrowed reply that an empty frame stands for, if it does.
     pub fn take(&mut self, session: SessionId, reply_seq: u32) -> Option<Reply> {
         let at = self.borrowed.iter().position(|(own, seq, _)| (*own, *seq) == (session, reply_seq))?;
-        let (lent, mut reply) = (self.borrowed.remove(at)?.2, Reply::default());
-        (0..lent.0.len()).for_each(|piece| reply.shared(Bytes::from_owner(Piece(lent.clone(), piece))));
-        Some(reply)
+        Some(self.borrowed.remove(at)?.2.to_reply())
     }
 }

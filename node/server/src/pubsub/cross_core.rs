@@ -54,19 +54,33 @@ pub(super) fn each_message(mut frames: &[u8]) -> impl Iterator<Item = [&[u8]; 2]
 /// receivers here.
 pub(super) fn publish(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
     let receivers = publish_here(core, kind, channel, message, Audience::All);
-    publish_to_siblings(core, kind, channel, message);
+    publish_to_siblings(core, kind, channel, message, true);
     publish_to_peers(core, kind, channel, message);
     receivers
 }
 
-/// One core's part of SPUBLISH from an ingress client: sends the message to its own subscribers. The core that owns the slot
-/// also sends it to other nodes.
+/// One core's part of SPUBLISH from an ingress client: sends the message to its own subscribers. The core that stands for its
+/// shard also sends it to other nodes.
 pub(super) fn publish_part(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) -> usize {
     let receivers = publish_here(core, kind, channel, message, Audience::All);
-    if kind == Kind::Shard && core.cluster.owner(key_slot(channel)) == Owner::Me {
+    if kind == Kind::Shard && stands_for_shard(&core.cluster, channel) {
         publish_to_peers(core, kind, channel, message);
     }
     receivers
+}
+
+/// Whether this core passes the messages of a shard channel between the ingress and other processes.
+fn stands_for_shard(cluster: &Cluster, channel: &[u8]) -> bool {
+    cluster.is_mine_or_my_masters(key_slot(channel))
+        && (cluster.myself().is_master() || cluster.stands_for_master())
+}
+
+/// A message has come over the cluster bus. It is `for_siblings` if they get no packet of their own.
+pub fn on_bus_message(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes, for_siblings: bool) {
+    publish_here(core, kind, channel, message, Audience::All);
+    if for_siblings || kind == Kind::Shard && stands_for_shard(&core.cluster, channel) {
+        publish_to_siblings(core, kind, channel, message, for_siblings);
+    }
 }
 
 /// Sends a message to the nodes outside this process that must get it, and to the replicas of the ingress.
@@ -84,13 +98,14 @@ pub fn publish_on_bus(cluster: &mut Cluster, kind: Kind, channel: &[u8], message
     cluster.publish(channel, message, kind == Kind::Shard);
 }
 
-/// Sends a message to the other cores that must get it.
-pub fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes) {
+/// Sends a message to the other cores that must get it. Unless it is `for_all`, those that the bus serves are left out.
+fn publish_to_siblings(core: &mut Core, kind: Kind, channel: &[u8], message: &Bytes, for_all: bool) {
     if core.mesh.cores() == 1 {
         return;
     }
     for core_index in core.shared.subscribers(channel).filter(|core_index| *core_index != core.env.index()) {
-        let Some(audience) = audience_at(core, core_index, kind) else { continue };
+        let audience = audience_at(core, core_index, kind).filter(|it| for_all || *it == Audience::Ingress);
+        let Some(audience) = audience else { continue };
         send(&mut core.mesh, core_index, kind, audience, [channel, message]);
     }
 }

@@ -85,12 +85,11 @@ pub fn take_notices(core: &mut Core) {
 fn deliver(core: &mut Core, (sender, message): &Delivery) {
     let kind = if message.shard_core().is_some() { Kind::Shard } else { Kind::Channel };
     let is_open = matches!(core.cluster.restriction(), Restriction::None | Restriction::Secret);
-    let audience = match core.cluster.accept_message(*sender, message) {
-        true => Audience::All,
-        // A core that is not in the cluster of its siblings may still have subscribers of the whole process.
-        false if kind == Kind::Channel && is_open && !core.cluster.has_peers() => Audience::Ingress,
-        false => return,
-    };
     let (channel, text) = message.parts();
-    pubsub::publish_here(core, kind, channel, &Bytes::copy_from_slice(text), audience);
+    if core.cluster.accept_message(*sender, message) {
+        pubsub::on_bus_message(core, kind, channel, &Bytes::copy_from_slice(text), false);
+    } else if kind == Kind::Channel && is_open && !core.cluster.has_peers() {
+        // A core that is not in the cluster of its siblings may still have subscribers of the whole process.
+        pubsub::publish_here(core, kind, channel, &Bytes::copy_from_slice(text), Audience::Ingress);
+    }
 }

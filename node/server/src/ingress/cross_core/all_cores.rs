@@ -35,7 +35,7 @@ pub(super) fn run_on_all_keys(core: &mut Core, request: Request<'_>, merge: Merg
     let (cores, parts) = run_on_each_core(core, request, core.all_cores());
     let mut whole = PartialReply::new(merge, parts.len());
     let whole =
-        parts.into_iter().find_map(|part| whole.add(&part.resp, request.proto)).unwrap_or_default().into();
+        parts.into_iter().find_map(|part| whole.add(part.resp(), request.proto)).unwrap_or_default().into();
     if counts_keys { without_copies(core, request, &cores, whole) } else { whole }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn without_copies(
         return whole;
     }
     probe::mark(Mark::IngressLeavesOutCopies);
-    let Some(merged) = ParsedReply::of(&whole.resp).filter(|merged| merged.error().is_none()) else {
+    let Some(merged) = ParsedReply::of(whole.resp()).filter(|merged| merged.error().is_none()) else {
         return whole;
     };
     let mut reply = Reply::new(request.proto);

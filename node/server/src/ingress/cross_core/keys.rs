@@ -6,7 +6,7 @@
 
 use commands::table::{CommandRef, Condition, CrossCore, Split};
 use commands::{Args, Block, CommandResult, table};
-use resp::{IntegerText, ParsedReply, Proto, Reply};
+use resp::{IntegerText, Proto, Reply, ReplyReader};
 
 use crate::blocking::copies;
 use crate::client::assembly::merge_split;
@@ -21,6 +21,7 @@ use crate::ingress::cross_core::blocked::block_across_cores;
 use crate::ingress::cross_core::lend::run_with_lent_keys;
 use crate::ingress::cross_core::locate::{confirmed_slot, locate};
 use crate::ingress::cross_core::scan::scan_cores;
+use crate::ingress::lent_replies::LentReply;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::route::{self, KeySlots};
@@ -54,7 +55,7 @@ impl Request<'_> {
 #[derive(Default)]
 pub(super) struct Outcome {
     /// Its reply, which may be an error.
-    pub(super) resp: Vec<u8>,
+    pub(super) reply: Reply,
     /// What it waits for instead.
     pub(super) block: Option<Block>,
 }
@@ -84,7 +85,7 @@ pub fn run_data_across_cores(
         }
         // It is a call of a script or of EXEC, whose batch is open.
         Some((_, core_index)) if core.propagation.in_batch() => {
-            reply.raw(&run_at(core, core_index, request).resp);
+            reply.append(&run_at(core, core_index, request).reply);
             return Ok(());
         }
         _ => {}
@@ -106,8 +107,8 @@ pub fn run_data_across_cores(
         _ => run_with_lent_keys(core, request, &keys, &owners),
     };
     core.end_batch();
-    let Outcome { resp, block } = outcome?;
-    reply.raw(&resp);
+    let Outcome { reply: whole, block } = outcome?;
+    reply.append(&whole);
     block.map_or(Ok(()), |block| block_across_cores(core, request, &block))
 }
 
@@ -139,7 +140,14 @@ pub(super) fn run_as_job(
         resume: block.resume.as_ref().map(copies),
         ..*block
     };
-    let outcome = Parcel::new(|| Outcome { resp: to_bytes(&reply), block: block.as_ref().map(copy) });
+    let shares_values = reply.as_plain().is_none() && !command.is_on_all_keys();
+    let lent = shares_values.then(|| core.ingress.lent_replies.lend(&reply));
+    let outcome = Parcel::new(|| Outcome {
+        reply: lent
+            .as_ref()
+            .map_or_else(|| Reply::from_encoded(to_bytes(&reply), proto), LentReply::to_reply),
+        block: block.as_ref().map(copy),
+    });
     core.clients.give_buffer(reply.into_buffer());
     outcome
 }
@@ -222,23 +230,24 @@ fn run_in_pieces(core: &mut Core, request: Request<'_>, split: Split, owners: &[
         core.on_cores(&cores, job)
     };
     let pieces: Vec<Outcome> = pieces.into_iter().map(Parcel::open).collect();
-    let replies: Vec<(u16, &[u8])> =
-        cores.iter().zip(&pieces).map(|(core, piece)| (*core, &piece.resp[..])).collect();
+    let mut readers = Vec::from_iter(
+        cores.iter().zip(&pieces).map(|(core, piece)| (*core, ReplyReader::new(&piece.reply, 0))),
+    );
     let mut reply = Reply::new(request.proto);
-    merge_split(split.reply, owners, &replies, &mut reply);
+    merge_split(split.reply, owners, &mut readers, &mut reply);
     reply.into()
 }
 
 impl Outcome {
-    /// Its reply, unless it waits.
-    pub(super) fn parsed(&self) -> Option<ParsedReply<'_>> {
-        ParsedReply::of(&self.resp)
+    /// The reply of a command on whole databases.
+    pub(super) fn resp(&self) -> &[u8] {
+        self.reply.as_plain().expect("such a reply is never lent")
     }
 }
 
 impl From<Reply> for Outcome {
     fn from(reply: Reply) -> Outcome {
-        Outcome { resp: reply.into_buffer(), block: None }
+        Outcome { reply, block: None }
     }
 }
 

@@ -13,10 +13,11 @@ use std::sync::{Mutex, PoisonError};
 use base::{Slot, key_slot};
 use commands::table::{CommandRef, CrossCore, Lend};
 use commands::{Args, Error, ExpiredKeys, OwnersPart, table};
-use resp::{Proto, Reply, ReplyHeader};
+use resp::{ParsedReply, Proto, Reply, ReplyHeader, ReplyReader};
 use store::SlotTable;
 
 use crate::client::exec_context::ExecContext;
+use crate::client::reply_queue::to_bytes;
 use crate::command::{Demand, Obstacle};
 use crate::coordinator::distinct;
 use crate::core::Core;
@@ -98,7 +99,9 @@ pub(super) fn run_with_lent_keys(
         .open();
     }
     let outcome = outcome.open();
-    if command.cross_core == CrossCore::Lend(Lend::EachStream) && !outcome.resp.starts_with(b"-") {
+    if command.cross_core == CrossCore::Lend(Lend::EachStream)
+        && !ReplyReader::new(&outcome.reply, 0).is_error()
+    {
         let read = read_each_stream(core, request, &owners);
         // The first step has left the count to the end of a wait. The others have added their time.
         if read.is_some() && outcome.block.is_some() && context.counts {
@@ -204,8 +207,8 @@ fn read_each_stream(core: &mut Core, request: Request<'_>, owners: &[u16]) -> Op
     let (mut count, mut items) = (0, Vec::new());
     for (place, owner) in owners.iter().enumerate() {
         let words = [options, &[streams[place], streams[owners.len() + place]]].concat();
-        let outcome = run_at(core, *owner, request.step(request.command, &words));
-        if let Some(reply) = outcome.parsed()
+        let resp = to_bytes(&run_at(core, *owner, request.step(request.command, &words)).reply);
+        if let Some(reply) = ParsedReply::of(&resp)
             && matches!(reply.header(), ReplyHeader::Array(1) | ReplyHeader::Map(1))
         {
             count += 1;

@@ -6,8 +6,8 @@
 
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
-use cluster::Cluster;
-use commands::table::ServerCommand::{Failover, Replicaof, Slaveof};
+use cluster::{ClientTransport, Cluster, Owner};
+use commands::table::ServerCommand::{Failover, Replicaof, Slaveof, Spublish};
 use commands::table::{CommandRef, Run};
 use commands::{Args, Error, table};
 use smallvec::SmallVec;
@@ -157,6 +157,9 @@ pub fn admit_across_cores(
     {
         return ask_cores(core, &core.all_cores(), question, ask_for_definition);
     }
+    if matches!(command.run, Run::Server(Spublish)) {
+        check_shard(&core.cluster, key_slot(args[1]))?;
+    }
     // A message touches no data, and scripts send many.
     let spans = plan_of(&core.env, command, args).is_some() && !command.has(table::PUBSUB)
         || matches!(command.run, Run::Server(Replicaof | Slaveof | Failover));
@@ -189,6 +192,18 @@ pub fn admit_across_cores(
         }
         [] => admission::check_owner(core, demand, false),
         keys => locate(core, demand, keys, context).map(drop),
+    }
+}
+
+/// Redirects a message for a shard channel in `slot` if no core could send it to that shard.
+fn check_shard(cluster: &Cluster, slot: Slot) -> Result<(), Obstacle> {
+    match cluster.owner(slot) {
+        Owner::Node(node)
+            if route::core_of_node(cluster, node).is_none() && cluster.replica_in_process(node).is_none() =>
+        {
+            Err(Obstacle::Route(route::moved(cluster, slot, node, ClientTransport::default())))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -207,8 +207,10 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
         locate::owner_of(core, slot).or_else(|| route::replicating_core(&core.cluster, env.index(), slot))
     };
     if is_message(command) {
-        let owner = owner_of(args[1]).filter(|_| !command.keys.is_empty());
-        return core.shared.subscribers(args[1]).chain(owner).chain([env.index()]).collect();
+        let owner = if command.keys.is_empty() { Some(env.index()) } else { owner_of(args[1]) };
+        return owner.map_or(CoreSet::ALL, |owner| {
+            core.shared.subscribers(args[1]).chain([owner, env.index()]).collect()
+        });
     }
     let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
     let names_its_keys = match (script, command.run) {

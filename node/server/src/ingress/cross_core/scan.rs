@@ -108,7 +108,7 @@ pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
         [owner] => (cores, vec![run_at(core, owner, request)]),
         _ => run_on_each_core(core, request, cores),
     };
-    let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(&page.resp)?.0)).collect();
+    let cursors: Option<Vec<u64>> = pages.iter().map(|page| Some(read_page(page.resp())?.0)).collect();
     let Some(mut cursors) = cursors else { return pages.swap_remove(0) };
     let next = loop {
         let least = cursors.iter().copied().chain([end]).min_by_key(|cursor| progress(*cursor)).unwrap_or(0);
@@ -123,7 +123,7 @@ pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
                 let text = cursors[core_index].to_string();
                 let words = [&[request.words[0], text.as_bytes()], &request.words[2..]].concat();
                 let page = run_at(core, cores[core_index], request.step(request.command, &words));
-                cursors[core_index] = read_page(&page.resp).map_or(0, |(cursor, _)| cursor);
+                cursors[core_index] = read_page(page.resp()).map_or(0, |(cursor, _)| cursor);
                 pages.push(page);
             }
         }
@@ -134,7 +134,7 @@ pub(super) fn scan_cores(core: &mut Core, request: Request<'_>) -> Outcome {
     let is_reached = |key: &&[u8]| 2 * key_slot(key).index() < progress(next);
     let page_keys = pages
         .iter()
-        .filter_map(|page| Some(read_page(&page.resp)?.1.elements().filter_map(ParsedReply::string)));
+        .filter_map(|page| Some(read_page(page.resp())?.1.elements().filter_map(ParsedReply::string)));
     let keys: Vec<&[u8]> = page_keys.flat_map(|keys| keys.take_while(is_reached)).collect();
     let mut reply = Reply::new(request.proto);
     reply.array(2);
