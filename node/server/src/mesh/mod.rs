@@ -9,6 +9,7 @@
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues that give transactions and pipelines one order on all cores.
 //! - `joint_answer`: one message for the answers of all pieces of a request.
+//! - `peer`: the queues to one sibling, with their backlog.
 //! - `pulse`: shows which cores may be stuck.
 //! - `queue`: the queue from one core to another.
 //! - `sized_message`: keeps the memory count of each core right.
@@ -17,6 +18,7 @@
 pub mod frame;
 pub mod gates;
 pub mod joint_answer;
+mod peer;
 mod pulse;
 mod queue;
 pub mod sized_message;
@@ -29,15 +31,14 @@ use std::os::fd::RawFd;
 use std::sync::{self, Arc};
 
 use base::NodeId;
-use base::probe::{self, Mark};
+use base::probe;
 use resp::Reply;
-use runtime::allocator;
 use runtime::ring::ClientRing;
 
 use crate::mesh::frame::Header;
 use crate::mesh::gates::{Gates, Pieces, Refusal};
+use crate::mesh::peer::{PeerQueue, Unsent};
 use crate::mesh::pulse::{Pulse, Pulses};
-use crate::mesh::queue::{Receiver, Sender};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
 use crate::process::session::SessionId;
@@ -88,30 +89,6 @@ pub trait Payload {
     fn can_wait(&self) -> bool;
 }
 
-/// A message, with the number of pieces that were queued for its receiver before it.
-type Stamped<M> = (SizedMessage<M>, u64);
-
-struct PeerQueue<M> {
-    sender: Sender<Stamped<M>>,
-    receiver: Receiver<Stamped<M>>,
-    waker: Arc<CoreWaker>,
-    /// Request frames of this event loop iteration.
-    requests: Vec<u8>,
-    replies: Vec<u8>,
-    /// Messages not yet in the queue, oldest first.
-    backlog: VecDeque<SizedMessage<M>>,
-    /// The next [`Mesh::flush`] wakes the receiver.
-    must_wake: bool,
-}
-
-/// The memory of some kinds of messages in backlogs, in bytes.
-#[derive(Default)]
-struct Unsent {
-    /// See [`Payload::is_notice`].
-    notices: usize,
-    handovers: usize,
-}
-
 /// One core's ends of all queues.
 pub struct Mesh<M> {
     /// The node IDs of all cores, by core number.
@@ -151,53 +128,6 @@ pub fn connect_cores<M: Payload>(cores: usize) -> Vec<Mesh<M>> {
         all[b].peers[a] = Some(PeerQueue::new(to_a, from_a, all[a].waker.clone()));
     }
     all
-}
-
-impl<M: Payload> PeerQueue<M> {
-    fn new(
-        sender: Sender<Stamped<M>>,
-        receiver: Receiver<Stamped<M>>,
-        waker: Arc<CoreWaker>,
-    ) -> PeerQueue<M> {
-        let (requests, replies) = (Vec::new(), Vec::new());
-        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), must_wake: false }
-    }
-
-    /// Moves collected messages into the queue, the replies only `with_replies`.
-    fn flush(&mut self, sender: CoreBits, pieces: u64, unsent: &mut Unsent, with_replies: bool) {
-        if !self.requests.is_empty() {
-            self.backlog.push_back(SizedMessage::requests(std::mem::take(&mut self.requests)));
-        }
-        if with_replies && !self.replies.is_empty() {
-            self.backlog.push_back(SizedMessage::replies(std::mem::take(&mut self.replies)));
-        }
-        if self.backlog.is_empty() {
-            return;
-        }
-        while let Some(message) = self.backlog.pop_front() {
-            self.must_wake |= !message.peek().can_wait();
-            let (bytes, of_notice, of_handover) =
-                (message.bytes(), message.notice_bytes(), message.handover_bytes());
-            match self.sender.push((message, pieces)) {
-                Ok(()) => {
-                    allocator::add_held_bytes(-bytes);
-                    unsent.notices -= of_notice;
-                    unsent.handovers -= of_handover;
-                }
-                Err((message, _)) => {
-                    probe::mark(Mark::MeshQueueIsFull);
-                    self.backlog.push_front(message);
-                    self.must_wake = true;
-                    break;
-                }
-            }
-        }
-        self.waker.report_mail(sender);
-    }
-
-    fn has_outgoing(&self) -> bool {
-        self.must_wake || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
-    }
 }
 
 impl<M: Payload> Mesh<M> {

@@ -1,0 +1,83 @@
+//! One core's ends of the two queues to a sibling, and what waits for room in them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use base::probe::{self, Mark};
+use runtime::allocator;
+
+use crate::mesh::Payload;
+use crate::mesh::queue::{Receiver, Sender};
+use crate::mesh::sized_message::SizedMessage;
+use crate::mesh::waker::{CoreBits, CoreWaker};
+
+/// A message, with the number of pieces that were queued for its receiver before it.
+type Stamped<M> = (SizedMessage<M>, u64);
+
+pub(super) struct PeerQueue<M> {
+    pub(super) sender: Sender<Stamped<M>>,
+    pub(super) receiver: Receiver<Stamped<M>>,
+    pub(super) waker: Arc<CoreWaker>,
+    /// Request frames of this event loop iteration.
+    pub(super) requests: Vec<u8>,
+    pub(super) replies: Vec<u8>,
+    /// Messages not yet in the queue, oldest first.
+    pub(super) backlog: VecDeque<SizedMessage<M>>,
+    /// The next [`Mesh::flush`] wakes the receiver.
+    pub(super) must_wake: bool,
+}
+
+/// The memory of some kinds of messages in backlogs, in bytes.
+#[derive(Default)]
+pub(super) struct Unsent {
+    /// See [`Payload::is_notice`].
+    pub(super) notices: usize,
+    pub(super) handovers: usize,
+}
+
+impl<M: Payload> PeerQueue<M> {
+    pub(super) fn new(
+        sender: Sender<Stamped<M>>,
+        receiver: Receiver<Stamped<M>>,
+        waker: Arc<CoreWaker>,
+    ) -> PeerQueue<M> {
+        let (requests, replies) = (Vec::new(), Vec::new());
+        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), must_wake: false }
+    }
+
+    /// Moves collected messages into the queue, the replies only `with_replies`.
+    pub(super) fn flush(&mut self, sender: CoreBits, pieces: u64, unsent: &mut Unsent, with_replies: bool) {
+        if !self.requests.is_empty() {
+            self.backlog.push_back(SizedMessage::requests(std::mem::take(&mut self.requests)));
+        }
+        if with_replies && !self.replies.is_empty() {
+            self.backlog.push_back(SizedMessage::replies(std::mem::take(&mut self.replies)));
+        }
+        if self.backlog.is_empty() {
+            return;
+        }
+        while let Some(message) = self.backlog.pop_front() {
+            self.must_wake |= !message.peek().can_wait();
+            let (bytes, of_notice, of_handover) =
+                (message.bytes(), message.notice_bytes(), message.handover_bytes());
+            match self.sender.push((message, pieces)) {
+                Ok(()) => {
+                    allocator::add_held_bytes(-bytes);
+                    unsent.notices -= of_notice;
+                    unsent.handovers -= of_handover;
+                }
+                Err((message, _)) => {
+                    probe::mark(Mark::MeshQueueIsFull);
+                    self.backlog.push_front(message);
+                    self.must_wake = true;
+                    break;
+                }
+            }
+        }
+        self.waker.report_mail(sender);
+    }
+
+    pub(super) fn has_outgoing(&self) -> bool {
+        self.must_wake || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
+    }
+}
