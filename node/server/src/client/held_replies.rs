@@ -349,7 +349,7 @@ mod tests {
         own.replies(1).unwrap().extend(b"frames");
         held.hold_for_siblings(&mut own);
         own.flush(drop);
-        assert!(sibling.next().is_none() && !own.has_outgoing());
+        assert!(sibling.next().is_none() && own.longest_sleep().is_none());
         held.pass(Source::Aof, 1);
         held.release(&mut own, |_, _| unreachable!("no client waits"));
         own.flush(drop);

@@ -270,7 +270,9 @@ impl EventLoop {
     /// How long the core may sleep if nothing arrives.
     fn time_to_wait(&self, core: &mut Core) -> Duration {
         let wishes = core.scheduler.take_wishes();
+        let longest = core.mesh.longest_sleep().unwrap_or(LONGEST_SLEEP);
         if wishes.keep_awake
+            || longest.is_zero()
             || core.has_work_for_clients()
             || executor::has_ready()
             || !core.mesh.announce_wait()
@@ -278,7 +280,7 @@ impl EventLoop {
             return Duration::ZERO;
         }
         let until_timer =
-            || executor::time_to_next().unwrap_or(LONGEST_SLEEP).min(self.flusher.longest_sleep());
+            || executor::time_to_next().unwrap_or(longest).min(longest).min(self.flusher.longest_sleep());
         match wishes.clients_first || executor::has_yielded() {
             false => until_timer(),
             // Sliced work continues at once, unless clients were active recently.

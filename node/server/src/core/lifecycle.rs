@@ -70,12 +70,11 @@ impl Core {
         self.clients.remove(&mut client);
     }
 
-    /// Whether replies, messages or replication data are waiting to be sent.
+    /// Whether replies or replication data are waiting to be sent.
     pub fn has_work_for_clients(&self) -> bool {
         self.clients.has_work()
             || self.postponed.is_due()
             || self.eviction.is_due()
-            || self.mesh.has_outgoing()
             || self.env.process().coordinator_lock().is_wanted(self.env.index())
             || self.tracking.has_pending_broadcasts()
             || self.replication.must_serve_replicas()

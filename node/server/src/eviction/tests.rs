@@ -45,11 +45,9 @@ impl Cores {
 
     /// Runs the event loops until they have nothing left to do.
     fn settle(&mut self) {
-        while self
-            .0
-            .iter()
-            .any(|(core, _)| core.eviction.is_due() || core.mesh.has_incoming() || core.mesh.has_outgoing())
-        {
+        while self.0.iter().any(|(core, _)| {
+            core.eviction.is_due() || core.mesh.has_incoming() || core.mesh.longest_sleep().is_some()
+        }) {
             self.beat();
             for (core, _) in &mut self.0 {
                 core.handle_messages();

@@ -29,6 +29,7 @@ mod waker;
 use std::collections::VecDeque;
 use std::os::fd::RawFd;
 use std::sync::{self, Arc};
+use std::time::Duration;
 
 use base::NodeId;
 use base::probe;
@@ -37,7 +38,7 @@ use runtime::ring::ClientRing;
 
 use crate::mesh::frame::Header;
 use crate::mesh::gates::{Gates, Pieces, Refusal};
-use crate::mesh::peer::{PeerQueue, Unsent};
+use crate::mesh::peer::{PeerQueue, RETRY_MAX, Unsent};
 use crate::mesh::pulse::{Pulse, Pulses};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
@@ -113,6 +114,8 @@ pub struct Mesh<M> {
     unsent: Unsent,
     /// A core to which this one has posted messages, and that is behind with them.
     crowded: Option<u16>,
+    /// The last result of [`Mesh::is_congested`].
+    was_congested: bool,
     /// The memory of the buffers for frames, when it was last measured.
     buffer_bytes: usize,
 }
@@ -146,6 +149,7 @@ impl<M: Payload> Mesh<M> {
             spare: Vec::new(),
             unsent: Unsent::default(),
             crowded: None,
+            was_congested: false,
             buffer_bytes: 0,
         }
     }
@@ -300,8 +304,9 @@ impl<M: Payload> Mesh<M> {
     #[inline]
     pub fn is_congested(&mut self) -> bool {
         self.crowded = self.crowded.filter(|core| self.is_crowded(*core));
-        self.crowded.is_some()
-            || self.unsent.notices > 0 && self.unsent.notices > probe::limit(NOTICES_MAX, 1)
+        self.was_congested = self.crowded.is_some()
+            || self.unsent.notices > 0 && self.unsent.notices > probe::limit(NOTICES_MAX, 1);
+        self.was_congested
     }
 
     fn is_crowded(&self, core: u16) -> bool {
@@ -480,9 +485,13 @@ impl<M: Payload> Mesh<M> {
         self.any_of(self.addressed, |peer| !peer.backlog.is_empty())
     }
 
-    /// Whether anything still has to be sent, or to be taken by a core that is behind.
-    pub fn has_outgoing(&self) -> bool {
-        self.any_of(self.addressed, PeerQueue::has_outgoing) || self.crowded.is_some()
+    /// How long this core may sleep, if anything still has to be sent, or to be taken by a core that is behind.
+    #[inline]
+    pub fn longest_sleep(&self) -> Option<Duration> {
+        let peers = cores_in(self.addressed, self.cores()).filter_map(|core| self.peers[core].as_ref());
+        let limit = peers.filter_map(PeerQueue::time_to_flush).chain(self.crowded.map(|_| RETRY_MAX)).min();
+        // The last flush has ended a congestion, and writes still wait.
+        limit.or(self.was_congested.then_some(Duration::ZERO))
     }
 
     /// Announces that this core is about to sleep. Returns false if it must not, because there are messages.
@@ -491,7 +500,7 @@ impl<M: Payload> Mesh<M> {
             return true;
         }
 
-        self.waker.announce_wait(|| !self.has_incoming() && !self.has_unsent_messages())
+        self.waker.announce_wait(|| !self.has_incoming())
     }
 
     /// Withdraws the announcement: senders need not wake up this core.

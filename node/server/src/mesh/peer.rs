@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base::probe::{self, Mark};
 use runtime::allocator;
@@ -10,6 +11,9 @@ use crate::mesh::Payload;
 use crate::mesh::queue::{Receiver, Sender};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
+
+/// The longest sleep of a core that waits for a sibling to take its messages.
+pub(super) const RETRY_MAX: Duration = Duration::from_millis(2);
 
 /// A message, with the number of pieces that were queued for its receiver before it.
 type Stamped<M> = (SizedMessage<M>, u64);
@@ -25,6 +29,8 @@ pub(super) struct PeerQueue<M> {
     pub(super) backlog: VecDeque<SizedMessage<M>>,
     /// The next [`Mesh::flush`] wakes the receiver.
     pub(super) must_wake: bool,
+    /// How often the queue has been found full since it last took a message.
+    refusals: u8,
 }
 
 /// The memory of some kinds of messages in backlogs, in bytes.
@@ -42,7 +48,16 @@ impl<M: Payload> PeerQueue<M> {
         waker: Arc<CoreWaker>,
     ) -> PeerQueue<M> {
         let (requests, replies) = (Vec::new(), Vec::new());
-        PeerQueue { sender, receiver, waker, requests, replies, backlog: VecDeque::new(), must_wake: false }
+        PeerQueue {
+            sender,
+            receiver,
+            waker,
+            requests,
+            replies,
+            backlog: VecDeque::new(),
+            must_wake: false,
+            refusals: 0,
+        }
     }
 
     /// Moves collected messages into the queue, the replies only `with_replies`.
@@ -62,6 +77,7 @@ impl<M: Payload> PeerQueue<M> {
                 (message.bytes(), message.notice_bytes(), message.handover_bytes());
             match self.sender.push((message, pieces)) {
                 Ok(()) => {
+                    self.refusals = 0;
                     allocator::add_held_bytes(-bytes);
                     unsent.notices -= of_notice;
                     unsent.handovers -= of_handover;
@@ -69,12 +85,21 @@ impl<M: Payload> PeerQueue<M> {
                 Err((message, _)) => {
                     probe::mark(Mark::MeshQueueIsFull);
                     self.backlog.push_front(message);
-                    self.must_wake = true;
+                    (self.must_wake, self.refusals) = (true, self.refusals.saturating_add(1));
                     break;
                 }
             }
         }
         self.waker.report_mail(sender);
+    }
+
+    /// How long until the next flush is due, if there is something to send. The receiver does not report that it has made room.
+    pub(super) fn time_to_flush(&self) -> Option<Duration> {
+        self.has_outgoing().then(|| match self.refusals {
+            _ if self.must_wake => Duration::ZERO,
+            0..3 => Duration::ZERO,
+            refusals => Duration::from_micros(1 << refusals.min(16)).min(RETRY_MAX),
+        })
     }
 
     pub(super) fn has_outgoing(&self) -> bool {

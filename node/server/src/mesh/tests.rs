@@ -24,7 +24,7 @@ fn every_message_of_many_cores_arrives_in_its_order() {
         (0..count).for_each(|number| sender.send(129, || Message::MoveBarrierReturned(number)));
     }
     let mut next = [0; 129];
-    while senders.iter().any(Mesh::has_outgoing) {
+    while senders.iter().any(Mesh::has_unsent_messages) {
         senders.iter_mut().for_each(|sender| sender.flush(drop));
         assert!(!receiver.announce_wait());
         while let Some((core, Message::MoveBarrierReturned(number))) = receiver.next() {
@@ -33,4 +33,18 @@ fn every_message_of_many_cores_arrives_in_its_order() {
     }
     assert_eq!(next, [count; 129]);
     assert!(receiver.announce_wait());
+}
+
+#[test]
+fn a_sender_sleeps_while_its_queue_stays_full_and_not_once_it_has_room() {
+    let [mut sender, mut receiver] = connect_cores(2).try_into().ok().unwrap();
+    while !sender.is_congested() {
+        sender.send(1, || Message::Monitored { line: vec![0; NOTICES_MAX / 20].into(), here: true });
+        sender.flush(drop);
+    }
+    assert_eq!(sender.longest_sleep(), Some(RETRY_MAX));
+    while receiver.next().is_some() {}
+    sender.flush(drop);
+    assert_eq!(sender.longest_sleep(), Some(Duration::ZERO));
+    assert!(!sender.is_congested() && sender.longest_sleep().is_none());
 }
