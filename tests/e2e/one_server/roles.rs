@@ -383,7 +383,7 @@ fn a_shard_message_reaches_the_ingress_of_the_master_and_of_its_replicas_once() 
     let copy = replicas(&source, 3, &[1, 1]);
     let script = "EVAL return(redis.call('SPUBLISH',ARGV[1],1)) 0 b";
     assert!(copy.client().line(script).text().contains("non local key"));
-    let mut subscribers = Vec::from_iter(clients(&source).chain(clients(&copy).take(2)));
+    let mut subscribers = [source.client_on(0), copy.client_on(0), copy.client_on(1)];
     subscribers.iter_mut().for_each(|client| expect(client, "SSUBSCRIBE a", "*[ssubscribe"));
     for (n, mut client) in (0..).zip([copy.client_on(0), copy.client_on(1), copy.core(1), source.client()]) {
         for line in [format!("SPUBLISH a {n}"), format!("MULTI;SPUBLISH a {n};EXEC")] {

@@ -249,8 +249,10 @@ impl Driver {
 
     fn deliver(&mut self, delivery: &Arc<Delivery>) {
         let (mail, message) = (&self.desk.mail, &delivery.1);
-        let is_meant = |core: &u16| message.shard_core().is_none_or(|only| only == *core);
-        for core in (self.desk.subscribers)(message.parts().0).into_iter().filter(is_meant) {
+        let listening = (self.desk.subscribers)(message.parts().0).into_iter();
+        // The core of a shard passes the message on to the clients of the ingress on its siblings.
+        let count = if message.shard_core().is_some() { 1 } else { usize::MAX };
+        for core in listening.take(count).map(|core| message.shard_core().unwrap_or(core)) {
             let queue = &mail.inbox(core).messages;
             if queue.bytes() >= FULL_BYTES {
                 if self.flooded.insert(core) {
