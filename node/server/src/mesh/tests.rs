@@ -39,7 +39,8 @@ fn every_message_of_many_cores_arrives_in_its_order() {
 fn a_sender_sleeps_while_its_queue_stays_full_and_not_once_it_has_room() {
     let [mut sender, mut receiver] = connect_cores(2).try_into().ok().unwrap();
     while !sender.is_congested() {
-        sender.send(1, || Message::Monitored { line: vec![0; NOTICES_MAX / 20].into(), here: true });
+        let notice = Message::Monitored { line: Box::default(), here: true };
+        sender.send(1, SizedMessage::with_size(notice, NOTICES_MAX as isize / 20));
         sender.flush(drop);
     }
     assert_eq!(sender.longest_sleep(), Some(RETRY_MAX));
