@@ -203,6 +203,8 @@ marks! {
     ScriptDelaysFailover,
     /// A script ends after its core has become a replica.
     ScriptOutlivesMaster,
+    /// Two scripts kept a core busy when it became a replica, and one of them has ended.
+    DemotionOutlastsScript,
     /// A script that has written elsewhere goes on to a core that has become a replica meanwhile.
     ScriptReachesDemotedCore,
     /// The rest of a request runs although the cluster is down by now.

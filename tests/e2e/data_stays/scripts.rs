@@ -183,6 +183,26 @@ fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
 }
 
 #[test]
+fn a_takeover_fails_a_script_even_if_that_of_a_sibling_ends_first() {
+    let (server, replica) = (Server::start(2, &EAGER), ringmaster(1, &EAGER));
+    attach(&replica, &server.process);
+    wait_until("it knows both cores", || ask(&replica, "GET a").starts_with("MOVED"));
+    let [mut writer, mut first, mut second] = [0, 0, 1].map(|core| server.core(core));
+    let mut endless = server.client_on(1);
+    send(&mut writer, &format!("EVAL \"redis.call('INCR', KEYS[1]) {AWAIT_SIGN} return 1\" 1 b"));
+    wait_until("the script is suspended", || first.line("PING").text().starts_with("BUSY"));
+    send(&mut endless, "EVAL \"while true do end\" 0");
+    wait_until("the other is too", || second.line("PING").text().starts_with("BUSY"));
+    assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    wait_until("the first core is demoted", || server.process.log().contains("Connecting to PRIMARY"));
+    expect(&mut second, "SCRIPT KILL", "+OK");
+    assert!(next(&mut endless).starts_with('-'));
+    expect(&mut first, "AUTH nobody wrong", "-WRONGPASS");
+    let reply = next(&mut writer);
+    assert!(reply.starts_with("-UNBLOCKED"), "{reply}");
+}
+
+#[test]
 fn synchronous_replication_confirms_no_command_of_a_transaction_that_a_takeover_discards() {
     for core in [None, Some(0), Some(1)] {
         let options = [&EAGER[..], &["--synchronous-replication", "yes"]].concat();

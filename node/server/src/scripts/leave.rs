@@ -154,6 +154,7 @@ fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     let engine = mem::replace(&mut state.engine, successor);
     let script =
         (state.running.take(), state.frozen_us.take(), mem::take(&mut state.reserved), state.request_writes);
+    let demotion = state.demotion;
     let kept_rules = core.access.keep_rules(None);
     let mut delays_since = None;
     let outcome = loop {
@@ -178,6 +179,8 @@ fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     let state = &mut core.scripting;
     state.successor = Some(mem::replace(&mut state.engine, engine));
     (state.running, state.frozen_us, state.reserved, state.request_writes) = script;
+    // The end of the script that it has waited for has reset that.
+    state.demotion = state.demotion.max(demotion);
     // The rest of its transaction must not be refused for rules that have changed meanwhile.
     let user = state.running().filter(|_| depth > 1).and_then(|running| running.user.clone());
     core.access.keep_rules(kept_rules.or(user));

@@ -293,9 +293,22 @@ impl Scripting {
     fn set_suspended_at_sibling(&mut self, script: Option<ScriptKind>) {
         self.suspended_at_sibling = script;
         if script.is_none() {
-            self.demotion = Demotion::None;
+            self.review_demotion();
         }
         self.was_busy = true;
+    }
+
+    /// A suspended request has ended. One of this core and one of a sibling can overlap, and the other must still hear of a
+    /// demotion.
+    fn review_demotion(&mut self) {
+        if !self.is_busy() {
+            self.demotion = Demotion::None;
+        } else if self.demotion != Demotion::None {
+            probe::mark(Mark::DemotionOutlastsScript);
+            if self.demotion == Demotion::BeforeWrites && !self.is_suspended() {
+                self.demotion = Demotion::Untouched;
+            }
+        }
     }
 
     /// Wakes up a task when this core is no longer busy.

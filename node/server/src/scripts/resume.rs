@@ -71,7 +71,7 @@ pub fn run_slice(core: &mut Core) {
             set_log_client(core, caller.context.session, mark);
             complete_request(core, caller, reply, rest, demotion);
             if !core.scripting.is_suspended() {
-                core.scripting.demotion = Demotion::None;
+                core.scripting.review_demotion();
             }
         }
     }
@@ -113,7 +113,11 @@ fn final_demotion(core: &mut Core, rest: Option<&RemainingExec>) -> Demotion {
         if core.scripting.demotion == Demotion::Untouched {
             core.scripting.demotion = Demotion::None;
         }
-        core.scripting.demotion
+        match core.scripting.demotion {
+            // That is the state of the sibling's own script.
+            Demotion::BeforeWrites if core.scripting.is_suspended() => Demotion::None,
+            demotion => demotion,
+        }
     });
     demotions.into_iter().max().unwrap_or(Demotion::None)
 }
