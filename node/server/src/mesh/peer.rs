@@ -27,7 +27,7 @@ pub(super) struct PeerQueue<M> {
     pub(super) replies: Vec<u8>,
     /// Messages not yet in the queue, oldest first.
     pub(super) backlog: VecDeque<SizedMessage<M>>,
-    /// The next [`Mesh::flush`] wakes the receiver.
+    /// The next [`Mesh::flush`](super::Mesh::flush) wakes the receiver.
     pub(super) must_wake: bool,
     /// How often the queue has been found full since it last took a message.
     refusals: u8,

@@ -179,7 +179,7 @@ fn wait_for_lock(core: &mut Core, is_first: bool) -> CommandResult {
     let state = &mut core.scripting;
     state.successor = Some(mem::replace(&mut state.engine, engine));
     (state.running, state.frozen_us, state.reserved, state.request_writes) = script;
-    // The end of the script that it has waited for has reset that.
+    // Another script that has ended meanwhile may have cleared the demotion.
     state.demotion = state.demotion.max(demotion);
     // The rest of its transaction must not be refused for rules that have changed meanwhile.
     let user = state.running().filter(|_| depth > 1).and_then(|running| running.user.clone());
