@@ -231,6 +231,8 @@ marks! {
     SyncWaitsForMemory,
     /// Defragmentation moves a key or a part of a value.
     DefragMovesBlock,
+    /// It has emptied pages of other cores, and waits until these have freed them.
+    DefragAwaitsSiblings,
     /// The keys of a slot are copied into the memory of their new core.
     SlotMemoryFollows,
 

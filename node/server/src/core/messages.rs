@@ -10,7 +10,7 @@ use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
-use crate::{blocking, ingress, metrics, migration, pubsub, replication, search, tracking};
+use crate::{blocking, defrag, ingress, metrics, migration, pubsub, replication, search, tracking};
 
 impl Core {
     /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
@@ -93,6 +93,8 @@ impl Core {
                 Message::Turn => self.coordinator.begin_turn(&mut self.clients),
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
                 Message::Evicted => crate::eviction::end_wait(self),
+                Message::FreePages => defrag::free_pages_for(self, core),
+                Message::PagesFreed => self.defrag.note_pages_freed(),
                 Message::SearchRound(round) => search::take_round(self, *round),
                 Message::ShareStored | Message::SearchReported => {}
                 Message::ProcessStreamChanged => {

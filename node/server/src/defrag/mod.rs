@@ -16,7 +16,7 @@ mod trigger;
 use std::time::Instant;
 
 pub use numa::fetch_memory;
-pub use round::start_if_due;
+pub use round::{free_pages_for, start_if_due};
 use trigger::Trigger;
 
 use crate::core::Core;
@@ -29,6 +29,8 @@ pub struct Defrag {
     next_look_ms: u64,
     /// While keys are being walked: since when, and with which percentage of the core's time.
     walk: Option<(Instant, u32)>,
+    /// The number of siblings that have yet to free the pages which the last pass has emptied.
+    awaited_siblings: usize,
 }
 
 /// Whether no block may move now.

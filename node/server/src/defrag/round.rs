@@ -11,6 +11,7 @@ use store::DefragWalk;
 use store::slab::{Evacuation, Mover};
 
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::defrag::trigger::Waste;
 use crate::defrag::{Defrag, must_wait};
 use crate::eviction::shared::SharedMemory;
@@ -22,6 +23,9 @@ const LATE: Duration = Duration::from_micros(500);
 
 /// The maximum length of such a slice.
 const CATCH_UP_MAX: Duration = Duration::from_millis(2);
+
+/// How often a round looks whether the siblings have freed their pages.
+const ANSWER_POLL: Duration = Duration::from_millis(10);
 
 /// The cores together measure the waste at most once in this time, because each has to read the counts of all.
 const LOOK_MS: u64 = 20;
@@ -74,10 +78,32 @@ async fn walk(core: &RefCell<Core>) -> Option<()> {
     let mut mover = if probe::limit(0, 1) == 0 { Mover::new(allocator::is_sparse) } else { Mover::of_all() };
     loop {
         pass(core, &mut mover).await?;
+        if mem::take(&mut mover.has_left_foreign) {
+            free_pages_of_siblings(core).await;
+        }
         if !mover.end_pass() {
             return Some(());
         }
     }
+}
+
+/// Only its owner can return a page. An idle one would do that so late that the copies of several passes add up.
+async fn free_pages_of_siblings(core: &RefCell<Core>) {
+    probe::mark(Mark::DefragAwaitsSiblings);
+    {
+        let Core { mesh, defrag, .. } = &mut *core.borrow_mut();
+        defrag.awaited_siblings = mesh.cores() - 1;
+        mesh.send_to_all(|| Message::FreePages);
+    }
+    while core.borrow().defrag.awaited_siblings > 0 {
+        executor::sleep(ANSWER_POLL).await;
+    }
+}
+
+/// Returns the pages of this core that a `sibling` has emptied.
+pub fn free_pages_for(core: &mut Core, sibling: u16) {
+    store::slab::collect();
+    core.mesh.send(sibling, || Message::PagesFreed);
 }
 
 async fn pass(core: &RefCell<Core>, mover: &mut Mover) -> Option<()> {
@@ -121,6 +147,11 @@ async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Core) -> bool
 }
 
 impl Defrag {
+    /// A sibling has called [`free_pages_for`].
+    pub fn note_pages_freed(&mut self) {
+        self.awaited_siblings -= 1;
+    }
+
     /// As in Redis, the effort does not fall with the waste, or a round would take ever longer to end.
     fn raise_effort(&mut self, env: &Env, memory: &SharedMemory) {
         let config = &env.config().defrag;

@@ -31,6 +31,7 @@ const AT_ONCE_BYTES: usize = 256 << 10;
 pub type IsSparse = unsafe fn(*const u8) -> bool;
 
 /// See the module documentation.
+#[derive(Default)]
 pub struct Mover {
     /// `None` if every block is moved.
     is_sparse: Option<IsSparse>,
@@ -43,6 +44,8 @@ pub struct Mover {
     pass: usize,
     /// The bytes that this pass has met in the pages of later ones.
     early_bytes: usize,
+    /// Blocks have left the pages of another thread, which stay in memory until that [collects](super::collect) them.
+    pub has_left_foreign: bool,
 }
 
 impl Mover {
@@ -53,7 +56,7 @@ impl Mover {
 
     /// A mover that wants every block moved.
     pub fn of_all() -> Mover {
-        Mover { is_sparse: None, hits: 0, misses: 0, large: Vec::new(), pass: 0, early_bytes: 0 }
+        Mover::default()
     }
 
     /// The addresses of the blocks that [`Mover::of_all`] has left alone since the last call, because of their size.
@@ -72,14 +75,16 @@ impl Mover {
     /// # Safety
     /// `block` is live, and came from [`super::alloc`] or [`super::alloc_lines`] with this size.
     pub(crate) unsafe fn wants(&mut self, block: NonNull<u8>, size: usize) -> bool {
-        if Class::of(size).is_none() || uses_malloc() || self.is_sparse.is_none() {
+        if Class::of(size).is_none() || uses_malloc() {
             // SAFETY: guaranteed by the caller.
             return unsafe { self.wants_global(block.as_ptr(), size) };
         }
         // SAFETY: the caller guarantees a live block, and one of this size is in a page.
         let page = unsafe { PageRef::of_block(block) };
         let is_own = heap::own().is_some_and(|heap| ptr::eq(heap, page.owner()));
-        let is_moved = if is_own { page.is_evacuated.get() } else { self.wants_foreign(page, size) };
+        let is_moved = self.is_sparse.is_none()
+            || if is_own { page.is_evacuated.get() } else { self.wants_foreign(page, size) };
+        self.has_left_foreign |= is_moved && !is_own;
         self.count(is_moved)
     }
 
