@@ -351,6 +351,8 @@ marks! {
     ReplicaAwaitsMaster,
     /// A silent core is not suspected, because nothing could replace it.
     SlowCoreIsAwaited,
+    /// A new link repeats the request for a manual failover.
+    FailoverRequestIsRepeated,
     /// A replica starts a failover for `cluster-role-balance`.
     ReplicaRestoresBalance,
     /// It waits until its machine has given other masters away.

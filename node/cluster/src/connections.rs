@@ -82,6 +82,7 @@ impl Cluster {
             let meet = self.nodes[node].flags.has(Flags::MEET);
             let kind = if meet { HeartbeatKind::Meet } else { HeartbeatKind::Ping };
             self.send_heartbeat_on(id, kind, now);
+            self.repeat_failover_request(node, now);
         }
     }
 

@@ -69,7 +69,7 @@ impl Cluster {
         (self.successor().is_some() || has_lagging && self.myself().is_master()) && self.reaches_majority()
     }
 
-    fn successor(&self) -> Option<(NodeId, u64)> {
+    pub(crate) fn successor(&self) -> Option<(NodeId, u64)> {
         self.leaving.as_ref()?.successor.filter(|_| self.myself().is_master())
     }
 

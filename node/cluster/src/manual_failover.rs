@@ -13,6 +13,7 @@
 //! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::command_error::CommandError;
 use crate::effects::Effect;
@@ -62,6 +63,8 @@ pub(crate) struct ManualFailover {
     inquiries: (u8, u64),
     /// On the replica: the master's offset at which its clients were paused.
     master_offset: Option<i64>,
+    /// On the replica: whether it has had that offset, even if it doubts the pause by now.
+    is_answered: bool,
     /// On the replica: whether it may start the election, because it has processed the stream up to that offset or
     /// FORCE was given.
     ready: bool,
@@ -156,6 +159,22 @@ impl Cluster {
         }
     }
 
+    /// Repeats an MFSTART that `node` has not answered, on a new link to it. The old link may have ended with the packet,
+    /// which also happens when a trunk replaces it. The balance tries again by itself.
+    pub(crate) fn repeat_failover_request(&mut self, node: NodeIndex, now: u64) {
+        let ManualFailover { end, is_answered, ready, cause, .. } = self.manual;
+        let awaits_master = self.myself().master == Some(node)
+            && now <= end
+            && !is_answered
+            && !ready
+            && !matches!(cause, Cause::Balance);
+        let awaits_replica = end == 0 && self.successor().is_some_and(|(id, _)| id == self.nodes[node].id);
+        if awaits_master || awaits_replica {
+            probe::mark(Mark::FailoverRequestIsRepeated);
+            self.send_to(node, self.packet(0, Body::MfStart));
+        }
+    }
+
     /// Handles MFSTART: a replica of this master requests a manual failover, or the master of this replica does.
     pub(crate) fn manual_failover_requested(&mut self, sender: NodeIndex, header: &Header, now: u64) {
         if header.master.is_none() {
@@ -228,7 +247,7 @@ impl Cluster {
     /// Stores the offset at which the master paused its clients.
     pub(crate) fn master_paused_at(&mut self, offset: i64) {
         if self.manual.end != 0 && self.manual.master_offset.is_none() {
-            self.manual.master_offset = Some(offset);
+            (self.manual.master_offset, self.manual.is_answered) = (Some(offset), true);
             self.todo.manual_failover = true;
             self.log_routine(format!(
                 "Received replication offset for paused primary manual failover: {offset}"

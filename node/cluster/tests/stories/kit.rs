@@ -204,10 +204,15 @@ impl Net {
     /// Kills a process, as with `kill -9`.
     pub fn kill(&mut self, i: usize) {
         self.dead.insert(i);
-        let pipes: Vec<_> = self.pipes.iter().filter(|((node, _), _)| *node == i).map(|(_, p)| *p).collect();
-        self.pipes.retain(|(node, _), (other, _)| *node != i && *other != i);
-        for (other, link) in pipes {
-            self.nodes[other].link_closed(link, self.now);
+        self.reset_links(i);
+    }
+
+    /// Ends all connections of a node. What it has yet to send on them is lost.
+    pub fn reset_links(&mut self, i: usize) {
+        let ends =
+            Vec::from_iter(self.pipes.extract_if(.., |(node, _), (other, _)| *node == i || *other == i));
+        for ((node, link), _) in ends.into_iter().filter(|((node, _), _)| !self.dead.contains(node)) {
+            self.nodes[node].link_closed(link, self.now);
         }
         self.settle();
     }

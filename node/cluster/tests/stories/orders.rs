@@ -56,6 +56,17 @@ fn the_same_order_twice_happens_and_lets_no_write_through() {
 }
 
 #[test]
+fn a_request_that_is_lost_with_its_link_is_repeated() {
+    let mut net = Net::cluster(3, 3);
+    net.nodes[3].failover(FailoverMode::Graceful, "test", net.now).unwrap();
+    net.reset_links(3);
+    until(&mut net, "the order of the operator", 1000, |net| masters(net) == [1, 2, 3]);
+    net.nodes[1].leave(true, net.now);
+    net.reset_links(1);
+    until(&mut net, "that of the master", 1000, |net| masters(net) == [2, 3, 4]);
+}
+
+#[test]
 fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
     let mut net = Net::cluster(3, 3);
     net.doomed = Some(3);
