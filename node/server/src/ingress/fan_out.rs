@@ -21,7 +21,7 @@ use crate::client::gather::{PartialReply, ReplyMerge};
 use crate::client::pending_report::{PendingReport, ReportPart};
 use crate::client::reply_queue::ReplyEntry;
 use crate::connections::handlers::acl::is_log_reset;
-use crate::coordinator::Cores;
+use crate::coordinator::{CoreSet, Cores};
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
 use crate::ingress::forward::{core_of_slot, header_of, send_request};
@@ -148,13 +148,16 @@ fn gather_parts(
     merge: ReplyMerge,
 ) {
     let (cores, own, now_ms) = (core.mesh.cores() as u16, core.env.index(), core.env.steady_ms());
-    let is_needed = |core_index: &u16| match command.run {
-        _ if *core_index == own => false,
-
-        Run::Server(ServerCommand::Ping) => core.mesh.pulses().is_late(*core_index, now_ms),
-        _ => true,
+    let needed: CoreSet = match command.run {
+        Run::Server(ServerCommand::Ping) => {
+            (0..cores).filter(|core_index| core.mesh.pulses().is_late(*core_index, now_ms)).collect()
+        }
+        Run::Server(ServerCommand::PubsubNumsub | ServerCommand::PubsubShardnumsub) => {
+            args[2..].iter().flat_map(|channel| core.shared.subscribers(channel)).collect()
+        }
+        _ => CoreSet::ALL,
     };
-    let siblings: Cores = (0..cores).filter(is_needed).collect();
+    let siblings: Cores = (0..cores).filter(|one| *one != own && needed.contains(*one)).collect();
     let gather = PartialReply::new(merge, 1 + siblings.len());
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
     let header = header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq);

@@ -172,6 +172,7 @@ fn a_message_goes_only_to_cores_that_may_have_subscribers() {
     }
     for (subscribe, unsubscribe) in [("SUBSCRIBE news", "UNSUBSCRIBE"), ("PSUBSCRIBE n*", "RESET")] {
         assert_eq!(pair.send("PUBLISH news early"), ":0", "the sibling is not asked");
+        assert_eq!(pair.send("PUBSUB NUMSUB news"), "*2 $4 news :0");
         pair.cores[1].request(subscriber, subscribe);
         assert_eq!((pair.send("PUBLISH news text"), pair.exchange()), (String::new(), ":1".into()));
         assert!(pair.cores[1].output(subscriber).ends_with("$4 news $4 text"));
