@@ -20,8 +20,9 @@ use crate::text::Text;
 /// Maximum number of cached scripts that were not loaded by SCRIPT LOAD.
 const EVALUATED_MAX: usize = 500;
 
-/// A SHA-1 digest.
-pub(crate) type Digest = [u8; 20];
+/// A SHA-1 digest in lowercase hexadecimal digits. A request is looked up several times, and to parse them took longer than
+/// the rest of a lookup.
+pub(crate) type Digest = [u8; 40];
 
 /// A compiled script.
 #[derive(Debug)]
@@ -62,7 +63,7 @@ impl Scripts {
 
     /// Finds a script by its SHA-1, in hexadecimal digits of any case.
     pub fn of_sha(&self, sha: &[u8]) -> Option<Rc<Script>> {
-        self.by_digest.get(&read_digest(sha)?).cloned()
+        self.by_digest.get(sha).or_else(|| self.by_digest.get(&read_digest(sha)?)).cloned()
     }
 
     /// Finds a script by its text.
@@ -85,10 +86,11 @@ impl Scripts {
         let code = &body[shebang.map_or(0, |(_, end)| end)..];
         let compiled = stack.compile(code, c"@user_script");
         compiled.map_err(|text| format!("Error compiling script (new function): {text}"))?;
-        let digest = Sha1::from(body).digest();
+        let sha = Sha1::from(body).digest().to_string();
+        let digest = read_digest(sha.as_bytes()).expect("a SHA-1 has forty digits");
         let copy = Bytes::copy_from_slice(body);
         let script = Rc::new(Script {
-            sha: digest.to_string().into(),
+            sha: sha.into(),
             body: copy.clone(),
             flags: shebang.map(|(flags, _)| flags),
             function: stack.push_to_registry(),
@@ -100,9 +102,9 @@ impl Scripts {
             self.evaluated.push(script.clone());
         }
         self.bytes += body.len();
-        self.by_digest.insert(digest.bytes(), script.clone());
+        self.by_digest.insert(digest, script.clone());
         self.by_body.insert(script.body.clone(), script.clone());
-        self.catalog.texts().insert(digest.bytes(), copy);
+        self.catalog.texts().insert(digest, copy);
         self.mark_run(&script);
         Ok(script)
     }
@@ -134,10 +136,8 @@ impl Scripts {
         let script = self.evaluated.swap_remove(at);
         self.bytes -= script.body.len();
         self.by_body.remove(&script.body);
-        if let Some(digest) = read_digest(script.sha.as_bytes()) {
-            self.by_digest.remove(&digest);
-            self.catalog.texts().remove(&digest);
-        }
+        self.by_digest.remove(script.sha.as_bytes());
+        self.catalog.texts().remove(script.sha.as_bytes());
         stack.release(&script.function);
         self.evicted += 1;
     }
@@ -163,15 +163,9 @@ impl Scripts {
     }
 }
 
-/// Parses forty hexadecimal digits.
+/// Reads forty hexadecimal digits of any case.
 pub(crate) fn read_digest(sha: &[u8]) -> Option<Digest> {
-    if sha.len() != 2 * size_of::<Digest>() {
-        return None;
-    }
-    // Without a branch for each digit, which no CPU could predict.
-    let digit = |digit: u8| (digit & 15) + 9 * (digit >> 6);
-    let is_valid = sha.iter().fold(true, |all, digit| all & digit.is_ascii_hexdigit());
-    is_valid.then(|| std::array::from_fn(|at| digit(sha[2 * at]) << 4 | digit(sha[2 * at + 1])))
+    Some(Digest::try_from(sha).ok()?.map(|digit| digit.to_ascii_lowercase()))
 }
 
 #[cfg(test)]

@@ -154,10 +154,9 @@ fn search_keys(command: &Command, args: &Args<'_>) -> KeySlots {
     let mut keys = KeySlots::None;
     // An invalid key count yields no keys; the handler then replies with the error.
     let _ = command.each_key(args, &mut |index| {
-        let slot = key_slot(args[index]);
         keys = match keys {
-            KeySlots::None => KeySlots::In(slot),
-            KeySlots::In(other) if other == slot => KeySlots::In(slot),
+            KeySlots::None => KeySlots::In(key_slot(args[index])),
+            KeySlots::In(slot) if slot == key_slot(args[index]) => keys,
             _ => KeySlots::Across,
         };
     });

@@ -247,7 +247,7 @@ impl Blocked {
 
     /// Its slots, if only a coordinator can serve it.
     fn awaited_slots(&self) -> impl Iterator<Item = Slot> {
-        self.slots().filter(|_| self.is_cross_core() && self.claim.is_none())
+        (self.is_cross_core() && self.claim.is_none()).then(|| self.slots()).into_iter().flatten()
     }
 
     /// Whether it is the copy of a wait on another core.
