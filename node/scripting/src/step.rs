@@ -95,7 +95,7 @@ impl Call {
         self.ends.push(self.bytes.len());
     }
 
-    /// Frees the memory of an unusually large command.
+    /// Frees the memory of an unusually large command, and lets go of the values that its reply shares with the keys.
     pub(crate) fn shrink(&mut self) {
         const KEEP_BYTES: usize = 64 * 1024;
         const KEEP_WORDS: usize = 1024;
@@ -103,9 +103,7 @@ impl Call {
         self.bytes.shrink_to(KEEP_BYTES);
         self.ends.clear();
         self.ends.shrink_to(KEEP_WORDS);
-        if self.reply.capacity() > KEEP_BYTES {
-            self.reply = Reply::default();
-        }
+        self.reply.clear_and_shrink(KEEP_BYTES);
     }
 
     /// The arguments, with the command name first. There is at least one.

@@ -378,6 +378,20 @@ fn large_arguments_do_not_stay() {
 }
 
 #[test]
+fn a_value_that_a_command_has_replied_does_not_stay() {
+    let (mut engine, value) = (engine(), bytes::Bytes::from(vec![7; 100_000]));
+    let script = engine.load_script(b"return #redis.call('get', 'a')", false).unwrap();
+    let Step::Call(mut call) = engine.start_script(&script, &[], &[], Proto::Resp2) else {
+        panic!("no call")
+    };
+    call.reply.blob(&value);
+    assert!(!value.is_unique());
+    let step = engine.resume(Answer::Replied(call));
+    assert_eq!(Core::default().run(&mut engine, step), ":100000");
+    assert!(value.is_unique());
+}
+
+#[test]
 fn a_successor_runs_scripts_while_one_is_suspended() {
     let mut old = engine();
     let random = |engine: &mut Engine| eval_on(engine, "return math.random(1e9)", Proto::Resp2);
