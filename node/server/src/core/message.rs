@@ -135,9 +135,7 @@ pub enum Message {
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
     EndWait(SessionId, u64),
     /// The receiver was too busy to be held. It answers with `RetryTransactions`.
-    Missed {
-        is_repeated: bool,
-    },
+    Missed { is_repeated: bool },
     /// What made a request of the receiver wait for the sender may be over.
     RetryTransactions,
     /// It is the receiver's turn at the coordinator lock.
@@ -158,8 +156,9 @@ pub enum Message {
     },
     /// The sender has had its turn to evict.
     Evicted,
-    /// The sender's defragmentation may have emptied pages of the receiver, which answers with `PagesFreed`.
+    /// The sender's defragmentation may have emptied pages of the receiver.
     FreePages,
+    /// The answer to `FreePages`.
     PagesFreed,
 }
 
