@@ -377,10 +377,12 @@ impl Judge<'_> {
             // That the master has it by now says nothing about a follower which is behind.
             return self.loss(&write.as_first_sent()).or(first_part);
         }
-        let lag = self.history.outage() + Duration::from_secs(1);
-        let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
         let is_of_replicas =
             self.may_be_from_replica(reading) && self.history.without_slots.contains(&reading.node.machine);
+        // Replicas go on serving while they wait for a full synchronization.
+        let sync_delays = if is_of_replicas { self.history.sync_delays } else { Duration::ZERO };
+        let lag = self.history.outage() + sync_delays + Duration::from_secs(1);
+        let is_fresh = write.acknowledged().saturating_add(lag) >= reading.sent.at.time;
         let may_be_stale =
             reading.source == Source::Master && (self.may_have_former_owner() || is_of_replicas) && is_fresh;
         self.loss(write).or(STALE_READ.when(may_be_stale)).or_else(|| self.absence_on_replica(reading, write))

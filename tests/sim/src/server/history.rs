@@ -118,6 +118,8 @@ pub struct History {
     pub has_forced_failovers: bool,
     /// A replica may have had to synchronize again.
     pub has_resyncs: bool,
+    /// The sum of the times that masters were told to wait before a full synchronization.
+    pub sync_delays: Duration,
     pub has_resets: bool,
     pub has_disk_errors: bool,
     /// `min-replicas-to-write` has been set.

@@ -185,6 +185,7 @@ pub async fn pause(world: &'static World, step: Step, dice: &mut Dice) -> Option
 pub async fn resync(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     world.history.borrow_mut().has_resyncs = true;
     let (is_full, delay) = (dice.chance(70), dice.pick(&[0, 1, 5, 5]));
+    world.history.borrow_mut().sync_delays += Duration::from_secs(if is_full { delay } else { 0 });
     let is_everywhere = dice.chance(40);
     let is_chosen = |view: &&View| view.is_master() && (is_everywhere || view.node.machine == step.machine);
     for view in survey(world, step.machine).await.iter().filter(is_chosen) {
