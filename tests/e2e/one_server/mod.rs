@@ -97,6 +97,14 @@ impl Server {
         Client::connect(self.process.port + core)
     }
 
+    /// Stalls a core for so many `seconds`. Returns the client that gets a reply afterwards.
+    pub fn stall(&self, core: u16, seconds: &str) -> Client {
+        let mut client = self.core(core);
+        send(&mut client, &format!("DEBUG LOG stalls;DEBUG SLEEP {seconds}"));
+        wait_until("it stalls", || self.process.log().contains("LOG: stalls"));
+        client
+    }
+
     /// Moves the slot of `key` between two cores.
     pub fn move_slot(&self, key: &str, from: u16, to: u16) {
         let (slot, id) = (base::key_slot(key.as_bytes()), self.core(to).line("CLUSTER MYID").text());

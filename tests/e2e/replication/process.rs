@@ -29,13 +29,6 @@ fn pair() -> (Server, Server) {
     (master, replica)
 }
 
-fn stall(server: &Server, core: u16, seconds: &str) -> kit::Client {
-    let mut client = server.core(core);
-    send(&mut client, &format!("DEBUG LOG stalls;DEBUG SLEEP {seconds}"));
-    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
-    client
-}
-
 #[test]
 fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
     let (master, _replica) = pair();
@@ -44,7 +37,7 @@ fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
     let (sender, busy) = ((id - 1) % 3, id % 3);
     let (mut writer, mut listener) = (master.client_on(sender), master.client_on(busy));
     expect(&mut listener, "PSUBSCRIBE other:*", "*[");
-    let (_slow, key) = (stall(&master, busy, "1000"), ["b", "c", "a"][usize::from(sender)]);
+    let (_slow, key) = (master.stall(busy, "1000"), ["b", "c", "a"][usize::from(sender)]);
     expect(&mut writer, &format!("SET {key} 1;WAIT 1 0"), ":1");
     expect(&mut writer, &format!("MULTI;INCR {key};PUBLISH news 1;EXEC"), "*[:2, :0]");
 }
@@ -53,7 +46,7 @@ fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
 fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
     let (master, _replica) = pair();
     let _others = [0, 1].map(|core| idle_replica(&master, core));
-    let (mut reader, _slow) = (master.core(2), stall(&master, 1, "1000"));
+    let (mut reader, _slow) = (master.core(2), master.stall(1, "1000"));
     let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();
     writer.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
     let mut replies = BufReader::new(writer.try_clone().unwrap()).lines();
@@ -68,7 +61,7 @@ fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
 #[test]
 fn not_even_the_first_write_is_acknowledged_once_that_core_counts_as_stuck() {
     let (master, _replica) = pair();
-    let (_idle, _slow) = (idle_replica(&master, 1), stall(&master, 1, "1000"));
+    let (_idle, _slow) = (idle_replica(&master, 1), master.stall(1, "1000"));
     // A core counts as stuck after 100 ms, by the clock that also ends this wait.
     assert!(!master.core(2).line("BLPOP {a}never 0.15").to_string().starts_with('-'));
     let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();
@@ -82,7 +75,7 @@ fn writes_go_on_after_the_slow_command_and_wait_for_no_slow_replica() {
     let (master, replica) = pair();
     let (_idle, mut writer) = (idle_replica(&master, 1), master.client_on(0));
     assert_eq!(writer.call(&["SET", "b", &"v".repeat(20 << 20)]), Value::ok());
-    let mut slow = stall(&master, 1, "0.3");
+    let mut slow = master.stall(1, "0.3");
     (0..500).for_each(|_| expect(&mut writer, "INCR a", ":"));
     assert_eq!(next(&mut slow), "+OK");
     wait_until("the replica has all", || replica.client().line("GET a").to_string() == "\"500\"");
