@@ -109,6 +109,18 @@ fn no_worker_takes_from_a_later_list_while_an_earlier_one_has_an_element() {
 }
 
 #[test]
+fn a_pop_that_waits_for_its_stalled_core_does_not_pass_over_the_key_that_woke_it() {
+    let server = Server::start(3, &[]);
+    let (mut worker, mut pusher) = (server.client_on(1), server.client_on(2));
+    send(&mut worker, "BLPOP b a 0");
+    pusher.wait_for_blocked(1);
+    let _stalled = server.stall(1, "1000");
+    expect(&mut pusher, "RPUSH {a}new first;LMOVE {a}new b LEFT LEFT", "first");
+    expect(&mut pusher, "RPUSH a second", ":1");
+    expect(&mut pusher, "LLEN a", ":1");
+}
+
+#[test]
 fn a_pop_that_is_cancelled_behind_a_migration_takes_nothing() {
     for (cancel, reply) in
         [("KILL ID #", None), ("UNBLOCK #", Some("null")), ("UNBLOCK # ERROR", Some("-UNBLOCKED"))]

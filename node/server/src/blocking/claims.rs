@@ -31,7 +31,8 @@ use crate::writes::{in_database, key_exists};
 
 const SEARCHING: u8 = 0;
 const WAITING: u8 = 1;
-const TAKEN: u8 = 2;
+const NEEDS_TRANSACTION: u8 = 2;
+const TAKEN: u8 = 3;
 
 /// The right to end a wait. Any core may be the last to drop it, so its memory is counted on none.
 #[derive(Clone)]
@@ -60,9 +61,19 @@ impl WaitClaim {
         self.state().fetch_max(WAITING, SeqCst);
     }
 
+    /// From now on, no owner of a key may serve the wait alone.
+    pub fn leave_to_transactions(&self) {
+        self.state().fetch_max(NEEDS_TRANSACTION, SeqCst);
+    }
+
     /// Returns false if another core has taken it.
     pub fn take(&self) -> bool {
         self.state().swap(TAKEN, SeqCst) != TAKEN
+    }
+
+    /// The same for an owner that has not looked at the other keys. Fails with the state that forbids that.
+    fn take_alone(&self) -> Result<u8, u8> {
+        self.state().fetch_update(SeqCst, SeqCst, |state| (state < NEEDS_TRANSACTION).then_some(TAKEN))
     }
 }
 
@@ -167,9 +178,13 @@ pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
     if wait.all_keys().into_iter().take_while(|other| *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;
     }
-    if wait.claim().is_some_and(WaitClaim::take) {
-        probe::mark(Mark::ClaimIsTakenToPop);
-        run_again(core, session, Some(key_slot(key)));
+    match wait.claim().map(WaitClaim::take_alone) {
+        Some(Ok(_)) => {
+            probe::mark(Mark::ClaimIsTakenToPop);
+            run_again(core, session, Some(key_slot(key)));
+            Pop::Done
+        }
+        Some(Err(TAKEN)) => Pop::Done,
+        _ => Pop::NeedsLock,
     }
-    Pop::Done
 }

@@ -473,8 +473,10 @@ impl BlockedClients {
         Some(session)
     }
 
-    /// The same, unless another has become the next meanwhile.
+    /// The same for a cross-core transaction, unless another has become the next meanwhile.
     pub fn take_due_of(&mut self, session: SessionId) {
+        // If that is postponed, the key stays as it is, and the owners of the other keys must not take it for missing.
+        self.get(session).and_then(Blocked::claim).into_iter().for_each(WaitClaim::leave_to_transactions);
         if self.next_due().is_some_and(|(next, _)| next == session) {
             self.take_due();
         }
