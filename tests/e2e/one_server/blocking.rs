@@ -191,3 +191,36 @@ fn a_command_counts_once_whether_it_waits_or_not() {
         assert!(stats.contains(&format!("cmdstat_{name}:calls=2,")), "{stats}");
     }
 }
+
+#[test]
+fn a_consumer_that_waits_for_its_stalled_core_gets_no_part_of_a_transaction() {
+    let server = Server::start(3, &[]);
+    let (mut consumer, mut producer) = (server.client_on(1), server.client_on(2));
+    expect(&mut producer, "XGROUP CREATE a g $ MKSTREAM;XGROUP CREATE b g $ MKSTREAM", "+OK");
+    send(&mut consumer, "XREADGROUP GROUP g c BLOCK 0 STREAMS b a > >");
+    producer.wait_for_blocked(1);
+    let _stalled = server.stall(1, "1000");
+    expect(&mut producer, "MULTI;XADD a 1 n 1;XADD b 1 n 1;EXEC", "*[1-0, 1-0]");
+    expect(&mut producer, "XADD a 2 n 2", "2-0");
+    expect(&mut producer, "XPENDING a g", "*[:0");
+}
+
+#[test]
+fn the_owner_of_a_stream_serves_a_consumer_of_several_without_the_other_cores() {
+    let server = Server::start(3, &[]);
+    let (mut admin, mut consumer) = (server.client_on(1), server.client_on(1));
+    expect(&mut admin, "XGROUP CREATE a g $ MKSTREAM;XGROUP CREATE b g $ MKSTREAM", "+OK");
+    let mut wait = |consumer: &mut Client| {
+        send(consumer, "XREADGROUP GROUP g c BLOCK 0 STREAMS b a > >");
+        admin.wait_for_blocked(1);
+    };
+    wait(&mut consumer);
+    expect(&mut server.client(), "MULTI;XADD a 1 n 1;XADD b 1 n 1;EXEC", "*[1-0, 1-0]");
+    assert_eq!(next(&mut consumer), "*[*[b, *[*[1-0, *[n, 1]]]], *[a, *[*[1-0, *[n, 1]]]]]");
+    wait(&mut consumer);
+    let mut producer = server.core(2);
+    expect(&mut producer, "MULTI;XADD a 2 n 2;XDEL a 2;EXEC", "*[2-0, :1]");
+    let _stalled = server.stall(0, "1000");
+    expect(&mut producer, "XADD a 3 n 3", "3-0");
+    assert_eq!(next(&mut consumer), "*[*[a, *[*[3-0, *[n, 3]]]]]");
+}

@@ -1,9 +1,12 @@
-//! Blocking pops on keys of several cores, without the coordinator lock.
+//! Blocking pops and XREADGROUP on keys of several cores, without the coordinator lock.
 //!
 //! The command *searches* its keys in their order, from owner to owner, and leaves a copy of its wait at each key that is
 //! missing. From then on, a write of that key serves it at once. So when it finds a later key, or that key is written,
 //! the earlier ones are still missing, and the owner may pop by itself. The wait and its copies share a [`WaitClaim`], which
 //! only one core can take: to pop, or to end the wait for another reason.
+//!
+//! XREADGROUP first runs as a cross-core transaction, because it reads all its streams or none. If it then waits, the other
+//! streams have nothing new when one is written, so its owner reads just that.
 //!
 //! A core that cannot tell or cannot promise leaves the command to a cross-core transaction, like any cross-core wait.
 
@@ -93,6 +96,14 @@ pub struct Search {
     passed: usize,
 }
 
+impl Blocked {
+    /// Gives a wait that a cross-core transaction begins a claim, if it is for new entries of a consumer group.
+    pub fn claimable(mut self) -> Blocked {
+        self.claim = self.shared_group().map(|_| WaitClaim::new());
+        self
+    }
+}
+
 /// The first of `keys` that exists.
 pub fn first_existing<'a, K: AsRef<[u8]>>(core: &mut Core, db: DbIndex, keys: &'a [K]) -> Option<&'a [u8]> {
     in_database(core, db, |core| keys.iter().map(K::as_ref).find(|key| key_exists(core, key)))
@@ -123,7 +134,7 @@ pub fn continue_search(core: &mut Core, Search { wait, owners, passed }: Search)
     let keys = core.blocked.own_keys(&wait.all_keys(), &owners[..end]);
     core.blocked.set_keys(wait, keys);
     core.update_event_recording();
-    match try_pop(core, session) {
+    match try_pop(core, session, None) {
         Pop::Done => {}
         Pop::Nothing => return go_on(core, session, &owners, end),
         Pop::NeedsLock => {
@@ -151,18 +162,25 @@ fn may_pop(core: &Core, wait: &Blocked) -> bool {
     wait.claim().is_some()
         && (is_ahead || !core.coordinator.in_transaction())
         && !core.env.process().any_core(CoreState::HoldsWrites)
+        // The command would find keys that have expired.
+        && !core.data.is_replaying()
         && admission::check_owner(core, Demand::resumed(wait.command), false).is_ok()
         && wait.keys().iter().all(|key| core.admits_writes_in(key_slot(key)))
 }
 
-/// Serves a cross-core wait from the first of its keys on this core that exists.
-pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
+/// Serves a cross-core wait from its keys on this core, of which it may have `accepted` one.
+pub(super) fn try_pop(core: &mut Core, session: SessionId, accepted: Option<&[u8]>) -> Pop {
     let Some(wait) = core.blocked.get(session) else { return Pop::Done };
     if !may_pop(core, wait) {
         return Pop::NeedsLock;
     }
     let (db, own_keys) = (wait.context.db, SmallVec::<[Bytes; 4]>::from(wait.keys()));
-    let Some(key) = first_existing(core, db, &own_keys) else { return Pop::Nothing };
+    let stream = accepted.filter(|_| wait.is_xreadgroup());
+    // The key may have been due for an earlier wait of its client.
+    if stream.is_some_and(|stream| !own_keys.iter().any(|own| own == stream)) {
+        return Pop::NeedsLock;
+    }
+    let Some(key) = stream.or_else(|| first_existing(core, db, &own_keys)) else { return Pop::Nothing };
     let Some(wait) = core.blocked.get(session) else { return Pop::Done };
     // The command runs with all its keys, so it must not find a leftover of an earlier one that is elsewhere. And a queued
     // transaction may have filled that key, of which a third core may have told already.
@@ -175,7 +193,7 @@ pub(super) fn try_pop(core: &mut Core, session: SessionId) -> Pop {
                     .serving_sibling(slot)
                     .is_none_or(|core_index| core.mesh.gates().may_fill(core_index, slot)))
     };
-    if wait.all_keys().into_iter().take_while(|other| *other != key).any(is_in_doubt) {
+    if wait.all_keys().into_iter().take_while(|other| stream.is_some() || *other != key).any(is_in_doubt) {
         return Pop::NeedsLock;
     }
     match wait.claim().map(WaitClaim::take_alone) {

@@ -192,13 +192,14 @@ impl Blocked {
     }
 
     /// Whether to run again if one of its keys now has this value, or none. Other types than the expected one leave the
-    /// command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an error.
+    /// command blocked, and so does a missing key. Only XREADGROUP runs again then, to reply with an error. With a
+    /// [shared group](Blocked::shared_group), it is sure to get a reply.
     pub fn accepts(&self, entry: Option<EntryRef<'_>>) -> bool {
         if let Some((stream, name)) = entry.and_then(|entry| entry.get::<Stream>()).zip(self.shared_group()) {
             return stream
                 .groups
                 .get(&name[..])
-                .is_none_or(|group| group.last_id < stream.log.counters().last_id);
+                .is_none_or(|group| Some(group.last_id) < stream.log.last_entry_id());
         }
         self.accepts_type(entry.map(|entry| entry.value_type()))
     }
@@ -231,6 +232,13 @@ impl Blocked {
         self.args.get(2).filter(|_| is_plain)
     }
 
+    /// The arguments of such an XREADGROUP without the streams of other cores.
+    pub(super) fn args_for_own_streams(&self) -> Option<Vec<Bytes>> {
+        self.shared_group()?;
+        let options = &self.args[..self.args.len() - 2 * self.all_keys().len()];
+        Some([options, &self.keys, &vec![Bytes::from_static(b">"); self.keys.len()]].concat())
+    }
+
     fn want(&self) -> Want {
         Want {
             db: self.context.db,
@@ -245,9 +253,10 @@ impl Blocked {
         keys.map(|key| key_slot(key)).chain((!self.is_cross_core()).then_some(self.slot))
     }
 
-    /// Its slots, if only a coordinator can serve it.
+    /// Its slots, if a write there may take a coordinator to serve it. That can happen to a pop too, but these are too common.
     fn awaited_slots(&self) -> impl Iterator<Item = Slot> {
-        (self.is_cross_core() && self.claim.is_none()).then(|| self.slots()).into_iter().flatten()
+        let is_searched_pop = self.claim.is_some() && !self.is_xreadgroup();
+        (self.is_cross_core() && !is_searched_pop).then(|| self.slots()).into_iter().flatten()
     }
 
     /// Whether it is the copy of a wait on another core.
@@ -359,6 +368,11 @@ impl BlockedClients {
         if let Some(wait) = self.remove(session) {
             self.add(session, Blocked { deadline_ms, ..wait });
         }
+    }
+
+    /// See [`WaitClaim::leave_to_transactions`].
+    pub fn leave_to_transactions(&self, session: SessionId) {
+        self.get(session).and_then(Blocked::claim).into_iter().for_each(WaitClaim::leave_to_transactions);
     }
 
     /// Has a cross-core wait run again as a transaction.
@@ -476,7 +490,7 @@ impl BlockedClients {
     /// The same for a cross-core transaction, unless another has become the next meanwhile.
     pub fn take_due_of(&mut self, session: SessionId) {
         // If that is postponed, the key stays as it is, and the owners of the other keys must not take it for missing.
-        self.get(session).and_then(Blocked::claim).into_iter().for_each(WaitClaim::leave_to_transactions);
+        self.leave_to_transactions(session);
         if self.next_due().is_some_and(|(next, _)| next == session) {
             self.take_due();
         }

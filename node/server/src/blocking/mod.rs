@@ -9,7 +9,7 @@
 //! such commands, and runs them again as cross-core transactions.
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
-//! - `claims`: how a pop on several cores waits and is served without such a transaction.
+//! - `claims`: how pops and XREADGROUP on several cores are served without such a transaction.
 //! - `serve`: blocks a command, and runs it again.
 //! - `unblock`: ends a wait and sends its reply.
 //! - `moving`: what happens to a wait when its slot moves.

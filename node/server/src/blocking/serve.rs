@@ -4,7 +4,6 @@ use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use commands::{Args, ExpiredKeys};
 use resp::Reply;
-use smallvec::SmallVec;
 
 use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
@@ -16,6 +15,7 @@ use crate::connections::log_clients::set_log_client;
 use crate::connections::permissions::permit_session;
 use crate::core::Core;
 use crate::exec::admission;
+use crate::mesh::frame::Words;
 use crate::process::session::SessionId;
 use crate::writes::with_expired_keys;
 use crate::{migration, tracking};
@@ -65,21 +65,14 @@ fn serve_in_order(core: &mut Core) -> bool {
             wait.accepts(entry)
         });
         if servable.is_some_and(Blocked::is_cross_core) {
-            match try_pop(core, session) {
+            match try_pop(core, session, Some(&key)) {
                 Pop::Done => continue,
                 Pop::Nothing | Pop::NeedsLock => return true,
             }
         }
         let can_serve = servable.is_some();
-        let reads_for_group =
-            servable.is_some_and(|wait| wait.shared_group().is_some() && !is_held_back(core, wait));
         core.blocked.take_due();
-        if can_serve {
-            rerun_blocked(core, session);
-        }
-        if !can_serve || reads_for_group && core.blocked.get(session).is_some() {
-            core.blocked.skip_alike();
-        }
+        if can_serve { rerun_blocked(core, session) } else { core.blocked.skip_alike() }
     }
     false
 }
@@ -118,9 +111,11 @@ fn rerun(core: &mut Core, session: SessionId) {
 pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slot>) {
     let Some(wait) = core.blocked.get(session) else { return };
     let Blocked { command, slot, proto, context, bytes: request_bytes, .. } = *wait;
-    let args = wait.args.clone();
-    let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
-    let args = Args::from_buffers(&words, &args);
+    let (args, own_args) = (wait.args.clone(), claimed.and_then(|_| wait.args_for_own_streams()));
+    let [words, own_words] = [&args, own_args.as_ref().unwrap_or(&args)]
+        .map(|args| Words::from_iter(args.iter().map(|arg| &arg[..])));
+    let own_args = Args::from_buffers(&own_words, own_args.as_ref().unwrap_or(&args));
+    let args = Args::new(&words);
     if claimed.is_none() && follow_migrated_keys(core, session, slot, &args) {
         return;
     }
@@ -134,7 +129,7 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
         Ok(()) => {
             claimed.inspect(|slot| core.telemetry.bill_slot(*slot));
             let slot = claimed.is_none().then_some(slot);
-            (core.run_data(&mut reply, command, &args, slot, context), WaitResult::Ran)
+            (core.run_data(&mut reply, command, &own_args, slot, context), WaitResult::Ran)
         }
         Err(error) => (core.telemetry.reject_command(command, error), WaitResult::Refused),
     };
@@ -143,7 +138,7 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
         core.telemetry.fail(&mut reply, mark, &error);
     }
     set_log_client(core, session, log_mark);
-    assert!(claimed.is_none() || !reply.is_empty(), "a pop does not block on a key that exists");
+    assert!(claimed.is_none() || !reply.is_empty(), "a claim is taken only for a sure reply");
     if !reply.is_empty() {
         finish_blocked(core, session, &reply, end);
     }

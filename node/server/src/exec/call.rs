@@ -128,6 +128,8 @@ impl Core {
         self.clients.begin_command(client);
         let outcome = match command.run {
             Run::Data(_) if self.coordinator.is_open() => {
+                // If it blocks, a sibling may serve it, which cannot look at the client.
+                let context = ExecContext { user: Some(client.user().id()), ..context };
                 ingress::run_data_across_cores(self, client.reply_mut(), command, args, context)
             }
             Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),

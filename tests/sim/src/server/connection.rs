@@ -208,7 +208,8 @@ impl Connection {
                 let (value, length) = (Value::of(reply), reply.raw().len());
                 self.input.drain(..length);
                 self.is_established = true;
-                self.has_waited = ["BLPOP", "BLMOVE", "WAIT", "WAITAOF"].contains(&request.name());
+                self.has_waited =
+                    ["BLPOP", "BLMOVE", "XREADGROUP", "WAIT", "WAITAOF"].contains(&request.name());
                 kernel::detail(format_args!("client {} gets {value}", self.id));
                 return Some(value);
             }

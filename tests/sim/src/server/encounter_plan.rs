@@ -28,6 +28,7 @@ const ENCOUNTERS: &[Encounter] = &[
     (&[MoveUnderScript, ChangeDir], &[Client], &[Single], |setup| setup.appendonly && setup.cores > 2),
     (&[Workers], &[Workers, ReadReplica], &[Pair], |setup| setup.is_synchronous && !setup.allows_cross_slot),
     (&[MigrateKeys], &[Consumer], &[Single], |_| true),
+    (&[MoveSlots, MigrateKeys, Rivals, Pause], &[StreamWorkers, Stall], &[Single], |setup| setup.cores > 1),
     (&[MigrateKeys], &[Client, PowerCut], &[Masters, Masters, Pair], |setup| setup.appendonly),
     (&[MigrateKeys], &[SlowScript], &[Pair, Replicated], suspends_scripts_on_slow_links),
     (&[MoveSlots], &[SlowScript], &[Masters, Pair], suspends_scripts_on_slow_links),

@@ -5,7 +5,7 @@
 //!
 //! - What a seed draws: `setup`, the machines and their configuration; `plan`, `encounter_plan`, `move_plan` and `history_plan`, the steps; `dice`
 //! - A run: `play`, from the first start to the last step; `rest`, the checks after that
-//! - The steps: `clients` and their `requests` and `scripts`; `observers`, `searcher` and `functions`, the other clients; `operator`; `moves` of slots; `faults`
+//! - The steps: `clients` and their `requests` and `scripts`; `observers`, `stream_workers`, `searcher` and `functions`, the other clients; `operator`; `moves` of slots; `faults`
 //! - `availability`: the faults that must not take the service down
 //! - The steps where whole processes are replicas: reads of these `followers`, and `handovers` to them
 //! - `synchronous`: what differs with `synchronous-replication`
@@ -50,6 +50,7 @@ mod searcher;
 mod seed;
 mod setup;
 mod shrink;
+mod stream_workers;
 mod synchronous;
 mod tally;
 mod topology;

@@ -46,6 +46,7 @@ pub enum Action {
     Cache,
     Census,
     Consumer,
+    StreamWorkers,
     Tracker,
     ReadFollower,
     Search,
@@ -150,6 +151,7 @@ fn weights(setup: &Setup) -> Vec<(Action, usize)> {
         (Action::Cache, 4),
         (Action::Census, only(is_standalone, 8)),
         (Action::Consumer, only(is_standalone, 4)),
+        (Action::StreamWorkers, only(is_standalone, 8)),
         (Action::Tracker, only(is_standalone, 10)),
         (Action::Subscribers, 3),
         (Action::Save, 5),
@@ -206,9 +208,11 @@ impl Action {
         match self {
             Action::Client | Action::Workers | Action::Cache | Action::ReadFollower => Some((2000, 300_000)),
             Action::ReadReplica => Some((20_000, 2_000_000)),
-            Action::Scripts | Action::Onlookers | Action::Rivals | Action::Publishers => {
-                Some((2000, 100_000))
-            }
+            Action::Scripts
+            | Action::Onlookers
+            | Action::Rivals
+            | Action::Publishers
+            | Action::StreamWorkers => Some((2000, 100_000)),
             Action::SlowScript => Some((12_000, 500_000)),
             Action::Census | Action::Consumer | Action::Tracker | Action::Subscribers => Some((2000, 60_000)),
             _ => None,

@@ -15,6 +15,7 @@ use super::setup::{Shape, address};
 use super::world::World;
 use super::{
     availability, faults, followers, group, handovers, moves, observers, operator, scripts, searcher,
+    stream_workers,
 };
 
 /// Plays a plan. A broken promise ends the run by `kernel::fail`.
@@ -150,6 +151,7 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Census => _ = observers::census(world, step, dice).await,
         Action::Search => searcher::search(world, step, dice).await,
         Action::Consumer => _ = observers::consumer(world, step, dice).await,
+        Action::StreamWorkers => _ = stream_workers::produce(world, step, dice).await,
         Action::ReadFollower => _ = followers::reader(world, step, dice).await,
         Action::Subscribers => _ = observers::subscribers(world, step, dice).await,
         Action::Save => _ = operator::save(world, port).await,

@@ -1,9 +1,9 @@
 //! Commands that wait for keys of several slots.
 //!
 //! The client stands in the queue of each key on the core that owns it, among all other clients of that key. A pop gets
-//! there by a search, and the owner of a key serves it alone (`blocking::claims`). Any other command, and a pop that meets an
-//! obstacle, runs as a cross-core transaction: at first, and again when its turn comes at one of its keys. Timeouts, CLIENT
-//! UNBLOCK and a closed connection are handled on the client's own core, as for any blocked client.
+//! there by a search, and any other command by a cross-core transaction. When its turn comes at a key, the owner serves a pop
+//! or XREADGROUP alone (`blocking::claims`). Other commands, and those that meet an obstacle, run again as such a transaction.
+//! Timeouts, CLIENT UNBLOCK and a closed connection are handled on the client's own core, as for any blocked client.
 
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
@@ -105,7 +105,7 @@ pub(super) fn block_across_cores(core: &mut Core, request: Request<'_>, block: &
     let keys: Words<'_> = block.keys.iter().map(|key| &key[..]).collect();
     let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let wait = core.visit_core(context.session.core, |home| {
-        let wait = home.blocked.add_home(new_wait(request, block, &[]), &owners);
+        let wait = home.blocked.add_home(new_wait(request, block, &[]).claimable(), &owners);
         wait.claim().into_iter().for_each(WaitClaim::settle);
         Parcel::new(|| wait.copied())
     });

@@ -45,7 +45,7 @@ use crate::coordinator::{CoreSet, Miss, distinct};
 use crate::core::Core;
 use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
-use crate::ingress::log_order::{follows_earlier, is_logged, may_write};
+use crate::ingress::log_order::{follows_earlier, is_logged, may_write, predecessor};
 use crate::ingress::queued::is_message;
 use crate::process::env::Env;
 use crate::route;
@@ -59,11 +59,13 @@ pub struct OpenRequest {
     commit: Option<u32>,
     /// It may write on siblings without a share in this core's AOF, so the next write of its client must wait for them.
     is_untied: bool,
+    /// Earlier writes of its client are not settled. Should it block, only a transaction can log it behind them.
+    follows_writes: bool,
 }
 
 /// Begins the cross-core transaction of a request, if the owners of all its keys admit it.
 pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> Next {
-    let writes = may_write(client, command);
+    let (writes, follows_writes) = (may_write(client, command), predecessor(core, client).is_some());
     if writes && !follows_earlier(core, client, core.env.index()) {
         return Next::Done(Ok(()));
     }
@@ -106,7 +108,11 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
         }
         let Err(obstacle) = admit_request(core, client, command, args) else {
             let is_untied = writes && is_logged(core) && !tie_for_pipeline(core, client);
-            return Next::RunCrossCore(OpenRequest { is_untied, ..open_request(core, client) });
+            return Next::RunCrossCore(OpenRequest {
+                is_untied,
+                follows_writes,
+                ..open_request(core, client)
+            });
         };
         let miss = core.coordinator.miss();
         end_reservation(core);
@@ -154,7 +160,7 @@ pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     let siblings_follow = replies_wait_for_siblings(&core.env) || core.tracking.of(client.index()).is_some();
     let waits = core.coordinator.has_lock() && siblings_follow && !client.is_muted();
     let commit = waits.then(|| core.clients.reserve_reply(client, ReplyEntry::Commit(0)));
-    OpenRequest { commit, is_untied: false }
+    OpenRequest { commit, is_untied: false, follows_writes: false }
 }
 
 /// Whether the reply to a transaction must wait until the files or the replicas of its other cores have it.
@@ -179,6 +185,9 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
     }
     if let Some(reply_seq) = request.commit.filter(|_| suspended.is_some()) {
         core.request_commits_later(session, reply_seq);
+    }
+    if request.follows_writes {
+        core.blocked.leave_to_transactions(session);
     }
     end_or_suspend(core, !client.is_blocked());
 }
