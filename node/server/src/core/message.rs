@@ -18,7 +18,7 @@ use crate::metrics::questions::{Answer, Question};
 use crate::migration::{CoreLoad, Handover};
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
-use crate::pubsub::interests::{Interests, Published};
+use crate::pubsub::interests::Published;
 use crate::search::Round;
 use crate::telemetry::hotkeys::TrackingOptions;
 use crate::tracking::broadcast::Broadcast;
@@ -70,8 +70,6 @@ pub enum Message {
     Identity(NodeId),
     /// A published message for subscribers on the receiver.
     Published(Box<Published>),
-    /// The events that clients of the sender want from the receiver.
-    Interests(Interests),
     /// A command for MONITOR clients.
     Monitored {
         /// The line to show.

@@ -58,7 +58,6 @@ impl Core {
                     self.announce_siblings();
                 }
                 Message::Published(published) => pubsub::on_published(self, *published),
-                Message::Interests(wants) => pubsub::on_interests(self, core, wants),
                 Message::Monitored { line, here } => send_to_monitors(self, &line, here),
                 Message::Broadcast(broadcast) => tracking::add_remote_broadcast(self, &broadcast),
                 Message::EndBroadcast(session) => tracking::end_remote_broadcast(self, session),

@@ -56,7 +56,6 @@ use crate::process::env::Env;
 use crate::process::{Process, random_u64};
 use crate::propagation::Propagation;
 use crate::pubsub::PubSub;
-use crate::pubsub::interests::SiblingInterests;
 use crate::pubsub::monitor::Monitors;
 use crate::relay::Relay;
 use crate::replication::Replication;
@@ -92,7 +91,6 @@ pub struct Core {
     pub propagation: Propagation,
     pub coordinator: Coordinator,
     pub pubsub: PubSub,
-    pub interests: SiblingInterests,
     pub monitors: Monitors,
     pub tracking: Tracking,
     pub scripting: Scripting,
@@ -152,7 +150,6 @@ impl Core {
             watch: Watch::default(),
             propagation: Propagation::default(),
             coordinator: Coordinator::default(),
-            interests: SiblingInterests::new(cores),
             monitors: Monitors::default(),
             tracking: Tracking::default(),
             alignment: Alignment::default(),

@@ -14,6 +14,10 @@ pub enum CoreState {
     Refuses,
     /// It has replicas. Its siblings may hear that on the bus only after the replica is in sync.
     HasReplicas,
+    /// It has monitors.
+    HasMonitors,
+    /// Some of them are clients of the ingress, and so get the commands of all cores.
+    HasIngressMonitors,
     /// It may have keys outside database 0.
     HasDatabases,
 }

@@ -12,7 +12,6 @@ use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::pubsub::interests::update_interests;
 use crate::pubsub::posted::deliver_earlier;
 use crate::pubsub::replies::confirm;
 use crate::pubsub::{Kind, cross_core, replies};
@@ -28,7 +27,7 @@ pub fn subscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandRes
     }
     call.client.set_subscriber(true);
     core.maintenance.unsubscribe(call.client.session());
-    update_interests(core);
+    core.update_event_recording();
     Ok(())
 }
 
@@ -56,7 +55,7 @@ pub fn unsubscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandR
         acknowledge(core, call, kind, kind.unsubscribed(), None);
     }
     call.client.set_subscriber(core.pubsub.of(client).is_some());
-    update_interests(core);
+    core.update_event_recording();
     Ok(())
 }
 

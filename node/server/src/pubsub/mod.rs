@@ -26,6 +26,6 @@ mod tests;
 pub use self::deliver::{end_shard_channels, publish_here};
 pub use self::notify::{has_event_listeners, names_fields, notify};
 pub use cross_core::{on_bus_message, on_published, publish_on_bus, shard_changed, slots_released};
-pub use interests::{forget_subscriptions, on_interests};
+pub use interests::forget_subscriptions;
 pub use posted::{deliver_posted, post, publish_in_batch};
 pub use subscriptions::{Kind, PubSub};

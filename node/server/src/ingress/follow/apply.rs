@@ -27,6 +27,7 @@ use crate::ingress::queued::is_message;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
 use crate::prefetch::{REQUESTS, prefetch_keys};
+use crate::process::CoreState;
 use crate::pubsub;
 use crate::replication::{Ended, is_not_understood};
 use crate::writes::with_expired_keys;
@@ -53,7 +54,7 @@ impl From<Failure> for Ended {
 }
 
 fn router(core: &Core) -> Router<'_, impl Fn(Slot) -> Option<u16>> {
-    let (own, is_monitored) = (core.env.index(), core.monitors.are_fed());
+    let (own, is_monitored) = (core.env.index(), core.env.process().any_core(CoreState::HasMonitors));
     let owner = move |slot| match () {
         // MONITOR shows the commands in the order of the stream.
         () if is_monitored => None,

@@ -2,9 +2,8 @@
 //!
 //! A monitor at a core's own port sees the commands that this core runs. One at the ingress port sees those of the
 //! whole process. If a command is forwarded to another core, the core that received it writes the line, because only
-//! that core knows the client. So cores tell one another whether they have monitors
-//! ([`crate::pubsub::interests::Interests`]), and a line goes only to cores that need it. Without any monitor, all
-//! this costs one branch.
+//! that core knows the client. So each core shows whether it has monitors ([`CoreState::HasMonitors`]), and a
+//! line goes only to cores that need it. Without any monitor, all this costs one branch.
 //!
 //! Source: the command page of MONITOR.
 
@@ -15,7 +14,7 @@ use store::DbIndex;
 use crate::client::connection::Client;
 use crate::core::Core;
 use crate::core::message::Message;
-use crate::pubsub::interests::update_interests;
+use crate::process::CoreState;
 use crate::pubsub::monitor::{line, sender};
 
 /// Shows a client's command to the monitors. `core_index` is the one that runs it.
@@ -27,7 +26,7 @@ pub fn notify_monitors(
     args: &Args<'_>,
     core_index: u16,
 ) {
-    if core.monitors.are_fed() && is_shown(command) {
+    if core.env.process().any_core(CoreState::HasMonitors) && is_shown(command) {
         feed_monitors(core, client.db(), &sender(client), command, args, core_index);
     }
 }
@@ -41,14 +40,14 @@ pub fn notify_monitors_of_script(
     args: &Args<'_>,
     core_index: u16,
 ) {
-    if core.monitors.are_fed() {
+    if core.env.process().any_core(CoreState::HasMonitors) {
         feed_monitors(core, client.db(), &sender(client), command, args, core_index);
     }
 }
 
 /// Shows a command that a script has called.
 pub fn notify_monitors_of_call(core: &mut Core, db: DbIndex, command: CommandRef, args: &Args<'_>) {
-    if core.monitors.are_fed() && is_shown(command) {
+    if core.env.process().any_core(CoreState::HasMonitors) && is_shown(command) {
         feed_monitors(core, db, "lua", command, args, core.env.index());
     }
 }
@@ -57,8 +56,7 @@ pub fn notify_monitors_of_call(core: &mut Core, db: DbIndex, command: CommandRef
 pub fn forget_monitor(core: &mut Core, client: &mut Client) {
     if client.is_monitor() {
         client.set_monitor(false);
-        core.monitors.remove(client.index());
-        update_interests(core);
+        core.monitors.remove(&core.env, client.index());
     }
 }
 
@@ -74,8 +72,9 @@ fn feed_monitors(
     let line = line(db, sender, command, args).into_bytes();
     send_to_monitors(core, &line, core_index == core.env.index());
     for sibling in core.mesh.siblings() {
-        let (wants, here) = (core.interests.of(sibling), sibling == core_index);
-        if wants.all_commands || (wants.commands && here) {
+        let here = sibling == core_index;
+        let needed = if here { CoreState::HasMonitors } else { CoreState::HasIngressMonitors };
+        if core.env.process().core_states().is(sibling, needed) {
             core.mesh.send(sibling, || Message::Monitored { line: line[..].into(), here });
         }
     }

@@ -4,7 +4,6 @@ use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
 use crate::core::Core;
-use crate::pubsub::interests::update_interests;
 
 const NOT_IN_EXEC: Error = Error::new("ERR MONITOR isn't allowed for DENY BLOCKING client");
 
@@ -15,7 +14,6 @@ pub fn monitor(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     call.client.reply_mut().ok();
     call.client.set_monitor(true);
-    core.monitors.add(call.client);
-    update_interests(core);
+    core.monitors.add(&core.env, call.client);
     Ok(())
 }

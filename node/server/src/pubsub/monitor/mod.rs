@@ -18,6 +18,8 @@ use runtime::clock;
 use store::DbIndex;
 
 use crate::client::connection::Client;
+use crate::process::CoreState;
+use crate::process::env::Env;
 use crate::telemetry::secrets::without_secrets;
 
 /// The monitors of a core.
@@ -25,40 +27,30 @@ use crate::telemetry::secrets::without_secrets;
 pub struct Monitors {
     /// By client index: whether the client connected to the ingress port.
     clients: BTreeMap<u32, bool>,
-    /// Whether any monitor, on this core or another, reads lines of this core. If not, no lines are made.
-    fed: bool,
 }
 
 impl Monitors {
     /// Adds a monitor.
-    fn add(&mut self, client: &Client) {
+    fn add(&mut self, env: &Env, client: &Client) {
         self.clients.insert(client.index(), client.is_ingress());
+        self.show(env);
     }
 
     /// Removes a monitor.
-    fn remove(&mut self, client: u32) {
+    fn remove(&mut self, env: &Env, client: u32) {
         self.clients.remove(&client);
+        self.show(env);
     }
 
-    /// Whether lines must be made.
-    #[inline]
-    pub fn are_fed(&self) -> bool {
-        self.fed
-    }
-
-    /// Updates whether lines must be made. `wanted`: monitors on other cores read them.
-    pub(super) fn update(&mut self, wanted: bool) {
-        self.fed = wanted || !self.clients.is_empty();
+    fn show(&self, env: &Env) {
+        let states = env.process().core_states();
+        states.set(env.index(), CoreState::HasIngressMonitors, self.clients.values().any(|ingress| *ingress));
+        states.set(env.index(), CoreState::HasMonitors, !self.clients.is_empty());
     }
 
     /// The clients that receive a line. `here`: the command ran on this core.
     fn receivers(&self, here: bool) -> Vec<u32> {
         self.clients.iter().filter(|(_, ingress)| here || **ingress).map(|(client, _)| *client).collect()
-    }
-
-    /// Whether there are monitors at the ingress port, or else at the core's own port.
-    pub(super) fn any(&self, ingress: bool) -> bool {
-        self.clients.values().any(|i| *i == ingress)
     }
 }
 
