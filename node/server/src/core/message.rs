@@ -18,7 +18,7 @@ use crate::metrics::questions::{Answer, Question};
 use crate::migration::{CoreLoad, Handover};
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
-use crate::pubsub::interests::Published;
+use crate::pubsub::Published;
 use crate::search::Round;
 use crate::telemetry::hotkeys::TrackingOptions;
 use crate::tracking::broadcast::Broadcast;

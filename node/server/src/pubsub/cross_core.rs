@@ -16,12 +16,19 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::Mesh;
 use crate::pubsub::Kind;
-use crate::pubsub::deliver::{end_shard_channels, publish_here};
-use crate::pubsub::interests::{Audience, Published};
+use crate::pubsub::deliver::{Audience, end_shard_channels, publish_here};
 use crate::route::core_of_node;
 
 /// Up to this size in bytes, published messages travel together. One by one, a burst would fill the queue to their core.
 const BATCH_MAX: usize = 4096;
+
+/// Published messages for the subscribers of another core.
+pub struct Published {
+    kind: Kind,
+    /// Channels with their messages, each pair in the form of a request.
+    frames: Vec<u8>,
+    audience: Audience,
+}
 
 /// Sends a message to the subscribers on a sibling.
 fn send(mesh: &mut Mesh<Message>, to: u16, kind: Kind, audience: Audience, words: [&[u8]; 2]) {

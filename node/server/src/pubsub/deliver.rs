@@ -11,8 +11,16 @@ use resp::{Proto, Reply};
 
 use crate::core::Core;
 use crate::pubsub::Kind;
-use crate::pubsub::interests::Audience;
 use crate::pubsub::replies::confirm;
+
+/// Which subscribers of a core receive a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Audience {
+    /// All subscribers.
+    All,
+    /// Only clients of the ingress port, which have subscribed to the whole process.
+    Ingress,
+}
 
 /// Sends a message to this core's subscribers. Returns how many received it.
 pub fn publish_here(

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use commands::{CommandResult, Error};
 
 use crate::client::call::Call;
+use crate::client::connection::Client;
 use crate::core::Core;
 use crate::pubsub::posted::deliver_earlier;
 use crate::pubsub::replies::confirm;
@@ -57,6 +58,15 @@ pub fn unsubscribe(core: &mut Core, call: &mut Call<'_>, kind: Kind) -> CommandR
     call.client.set_subscriber(core.pubsub.of(client).is_some());
     core.update_event_recording();
     Ok(())
+}
+
+/// Ends all subscriptions of a client without notifying it.
+pub fn forget_subscriptions(core: &mut Core, client: &mut Client) {
+    if client.is_subscriber() {
+        client.set_subscriber(false);
+        core.pubsub.forget(client.index());
+        core.update_event_recording();
+    }
 }
 
 fn acknowledge(core: &mut Core, call: &mut Call<'_>, kind: Kind, word: &[u8], name: Option<&[u8]>) {

@@ -4,7 +4,6 @@
 //! - `deliver`: sends messages to the subscribers on this core.
 //! - `cross_core`: sends them to other cores and other nodes.
 //! - `posted`: those of a script or a transaction of the ingress.
-//! - `interests`: what each core wants to receive from its siblings.
 //! - `notify`: keyspace notifications.
 //! - `monitor`: MONITOR.
 //! - `handlers`, `replies`: the commands.
@@ -14,7 +13,6 @@ mod deliver;
 pub mod directory;
 pub mod handlers;
 pub mod info;
-pub mod interests;
 pub mod monitor;
 mod notify;
 mod posted;
@@ -23,9 +21,11 @@ mod subscriptions;
 #[cfg(test)]
 mod tests;
 
-pub use self::deliver::{end_shard_channels, publish_here};
+pub use self::deliver::{Audience, end_shard_channels, publish_here};
 pub use self::notify::{has_event_listeners, names_fields, notify};
-pub use cross_core::{on_bus_message, on_published, publish_on_bus, shard_changed, slots_released};
-pub use interests::forget_subscriptions;
+pub use cross_core::{
+    Published, on_bus_message, on_published, publish_on_bus, shard_changed, slots_released,
+};
+pub use handlers::forget_subscriptions;
 pub use posted::{deliver_posted, post, publish_in_batch};
 pub use subscriptions::{Kind, PubSub};

@@ -22,8 +22,7 @@ use crate::core::Core;
 use crate::process::env::Env;
 use crate::pubsub::cross_core::publish_to_ingress;
 use crate::pubsub::deliver::publish_here;
-use crate::pubsub::interests::Audience;
-use crate::pubsub::{Kind, PubSub};
+use crate::pubsub::{Audience, Kind, PubSub};
 
 const SUBKEY_CHANNELS: u32 = SUBKEYSPACE | SUBKEYEVENT | SUBKEYSPACEITEM | SUBKEYSPACEEVENT;
 

@@ -10,8 +10,7 @@ use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::mesh::gates::Pieces;
 use crate::pubsub::cross_core::each_message;
-use crate::pubsub::interests::Audience;
-use crate::pubsub::{Kind, publish_here, publish_on_bus};
+use crate::pubsub::{Audience, Kind, publish_here, publish_on_bus};
 
 /// PUBLISH in such a request. Returns the number of receivers on the cores that it may hold, if anybody needs that.
 pub fn publish_in_batch(core: &mut Core, args: &Args<'_>) -> usize {

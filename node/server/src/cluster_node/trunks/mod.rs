@@ -28,8 +28,7 @@ use self::mail::{Delivery, Request};
 pub use self::thread::start;
 use crate::cluster_node::bus::Dialing;
 use crate::core::Core;
-use crate::pubsub::interests::Audience;
-use crate::pubsub::{self, Kind};
+use crate::pubsub::{self, Audience, Kind};
 
 /// Lets a core use the trunks.
 pub fn attach(core: &Rc<RefCell<Core>>) {
