@@ -11,7 +11,7 @@ use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
 use crate::mesh::frame;
-use crate::mesh::frame::{Header, Kind, Words};
+use crate::mesh::frame::{Header, Kind};
 use crate::mesh::sized_message::SizedMessage;
 use crate::pubsub::monitor::{notify_monitors, notify_monitors_of_script};
 use crate::route;
@@ -64,19 +64,7 @@ pub fn forward(
     }
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
-    let header = Header {
-        is_confined: warrant.is_some(),
-        ..header_of(&core.tracking, client, kind, command, slot, reply_seq)
-    };
-    let (words, with_warrant): (Words<'_>, Args<'_>);
-    let args = match &warrant {
-        Some(warrant) => {
-            words = args.iter().copied().chain([&warrant[..]]).collect();
-            with_warrant = Args::new(&words);
-            &with_warrant
-        }
-        None => args,
-    };
+    let header = Header { warrant, ..header_of(&core.tracking, client, kind, command, slot, reply_seq) };
     client.set_ahead(Ahead::InSlot(slot));
     if via == Via::Gate {
         if core_index != header.session.core {
@@ -155,7 +143,7 @@ pub(super) fn header_of(
         tracks: client.tracks_reads() && tracking.remembers(client.index()),
         counts: kind != Kind::Part,
         may_refuse: !client.undoes_pop(),
-        is_confined: false,
+        warrant: None,
         no_touch: client.is_no_touch(),
         hops: 0,
         step: 0,

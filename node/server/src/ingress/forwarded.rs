@@ -66,10 +66,9 @@ pub(super) fn run_commands(core: &mut Core, mut frames: &[u8], is_ordered: bool)
         }
         let mut header = frame::read_request_into(&mut frames, &mut words);
         let whole = &start[..start.len() - frames.len()];
-        if header.is_confined && core.scripting.is_replaced(header.command(), &Args::new(&words)) {
+        if header.warrant.is_some() && core.scripting.is_replaced(header.command(), &Args::new(&words)) {
             probe::mark(Mark::FunctionIsReplacedOnItsWay);
-            header.is_confined = false;
-            words.pop();
+            header.warrant = None;
         }
         core.propagation.set_pipeline_step(header.step);
         core.telemetry.begin_request(whole.len());
@@ -129,7 +128,8 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         core.scripting.fetch(header.command(), request.args);
     }
     let mut admitted = admit_forwarded(core, request);
-    let begins_script = matches!(admitted, Ok(None)) && !header.is_confined && header.command().is_script();
+    let begins_script =
+        matches!(admitted, Ok(None)) && header.warrant.is_none() && header.command().is_script();
     if begins_script {
         admitted = begin_script(core, header.command(), request.args, header.slot, context_of(header, true))
             .map(|()| None);
@@ -210,7 +210,7 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
     make_room(core);
     match header.kind {
         // The digests of two different sets of libraries are the same.
-        Kind::Run if request.is_ordered && !header.is_confined && header.command().is_script() => {
+        Kind::Run if request.is_ordered && header.warrant.is_none() && header.command().is_script() => {
             Err(Obstacle::Later)
         }
         // BUSY is for other clients. The pipeline of the script's own client would go on without this command.
@@ -258,7 +258,7 @@ pub(super) fn admit_frame(
     // Its slot has begun to move since it was sent. It takes the lock, and finds its keys on both cores.
     let follows_keys = || {
         command.is_script()
-            && !header.is_confined
+            && header.warrant.is_none()
             && route == Route::Refuse(TRY_AGAIN)
             && core.env.config().ringmaster.ingress_parallel_scripts == config::ParallelScripts::Tagged
     };
@@ -268,7 +268,7 @@ pub(super) fn admit_frame(
     let demand = Demand { command, flags, may_refuse: header.may_refuse, may_wait };
     // Reads wait too: the new owner may already take writes.
     let is_migrating = core.migration.holds_writes_in(header.slot)
-        || core.migration.holds_unnamed_writes(command, flags) && !header.is_confined
+        || core.migration.holds_unnamed_writes(command, flags) && header.warrant.is_none()
         // The parts of a MIGRATE take turns, or each would open a connection.
         || command.cross_core == table::CrossCore::EachSlot && core.migration.holds_writes();
     admission::check_owner(core, demand, is_migrating).map(|()| None)
@@ -330,22 +330,17 @@ pub(super) fn context_of(header: &Header, may_block: bool) -> ExecContext {
 
 fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) -> CommandResult {
     let command = header.command();
-    let own_args;
-    let args = match args.split_last().filter(|_| header.is_confined) {
-        Some((_, words)) => {
-            own_args = Args::new(words);
-            &own_args
-        }
-        None => args,
-    };
     core.telemetry.log_large_request(&core.env, command, args);
     let (session, context) = (header.session, context_of(header, true));
     match command.run {
         Run::Server(_) if command.is_script() => {
             let (start, before) = (TscInstant::now(), reply.len());
             let was_suspended = core.scripting.is_suspended();
-            let caller =
-                Caller { context, route_flags: route_flags_of(header), is_confined: header.is_confined };
+            let caller = Caller {
+                context,
+                route_flags: route_flags_of(header),
+                is_confined: header.warrant.is_some(),
+            };
             let outcome = scripts::run_script(core, caller, command, args, reply);
             if was_suspended || !core.scripting.is_suspended() {
                 let is_nested = core.propagation.batch().depth() > 0;

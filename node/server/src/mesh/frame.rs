@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! request: kind u8 | flags u8 | row u16 | slot u16 | words u32 | index u32 | generation u32 | reply_seq u32
-//!          | user u32 | core u16 | hops u8 | db u16 | step u32 | length u64 of what follows: `words` times length u32, bytes
+//!          | user u32 | core u16 | hops u8 | db u16 | step u32 | warrant u32
+//!          | length u64 of what follows: `words` times length u32, bytes
 //! reply:   index u32 | generation u32 | reply_seq u32 | length u32 | RESP bytes
 //! keys:    index u32 | generation u32, highest bit set | kind u32 | length u32, then keys: length u32, bytes
 //! ```
@@ -72,8 +73,8 @@ pub struct Header {
     pub counts: bool,
     /// See [`Demand::may_refuse`](crate::command::Demand::may_refuse).
     pub may_refuse: bool,
-    /// Whether it runs a confined script. Its warrant (`scripts::confined`) is an extra last argument.
-    pub is_confined: bool,
+    /// Set if it runs a confined script (`scripts::confined`).
+    pub warrant: Option<u32>,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,
     /// How often the command was forwarded because its slot had moved.
@@ -111,7 +112,7 @@ const COUNTS: u8 = 4;
 /// Flag for [`Header::no_touch`].
 const NO_TOUCH: u8 = 8;
 
-/// Flag for [`Header::is_confined`].
+/// Flag for a [`Header::warrant`].
 const CONFINED: u8 = 16;
 
 /// Flag for [`Header::may_refuse`].
@@ -140,10 +141,10 @@ pub enum Answer<'a> {
 }
 
 /// Length of a request's header, in bytes.
-const FIXED_LEN: usize = 43;
+const FIXED_LEN: usize = 47;
 
 /// Offset of the payload length in a request's header.
-const LEN_AT: usize = 35;
+const LEN_AT: usize = 39;
 
 /// The arguments of a command. Nearly all commands fit without an allocation.
 pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
@@ -157,7 +158,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.tracks, TRACKS),
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
-        (header.is_confined, CONFINED),
+        (header.warrant.is_some(), CONFINED),
         (header.may_refuse, MAY_REFUSE),
     ];
     fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
@@ -172,6 +173,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     fixed[28] = header.hops;
     fixed[29..31].copy_from_slice(&header.db.to_le_bytes());
     fixed[31..35].copy_from_slice(&header.step.to_le_bytes());
+    fixed[35..39].copy_from_slice(&header.warrant.unwrap_or(0).to_le_bytes());
     let start = out.len();
     out.extend_from_slice(&fixed);
     for word in args.iter() {
@@ -240,7 +242,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         tracks: flags & TRACKS != 0,
         counts: flags & COUNTS != 0,
         may_refuse: flags & MAY_REFUSE != 0,
-        is_confined: flags & CONFINED != 0,
+        warrant: (flags & CONFINED != 0).then(|| u32::from_le_bytes(number(fixed, 35))),
         no_touch: flags & NO_TOUCH != 0,
         hops: fixed[28],
         step: u32::from_le_bytes(number(fixed, 31)),
@@ -361,7 +363,7 @@ mod tests {
             tracks: true,
             counts: false,
             may_refuse: true,
-            is_confined: false,
+            warrant: Some(6),
             no_touch: false,
             db: 3,
             hops: 2,
@@ -387,7 +389,7 @@ mod tests {
             (kind, proto, 12, session, 5, user, true, false)
         );
         assert_eq!(&words[..], [&b"get"[..], b""]);
-        assert_eq!(read.hops, 2);
+        assert_eq!((read.hops, read.warrant), (2, Some(6)));
         assert_eq!(read_request(&mut rest).0.kind, Kind::Watch);
         assert!(rest.is_empty());
 

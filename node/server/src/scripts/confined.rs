@@ -150,11 +150,11 @@ impl Scripting {
         Some(KnownCall { code: self.known_code(command, args)?, tables: keys_and_argv(args)? })
     }
 
-    /// The warrant of a call that runs as a confined one. It goes to the owner of the keys as a further argument.
-    pub fn warrant(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> Option<[u8; 4]> {
+    /// The warrant of a call that runs as a confined one. It is the digest of the libraries in which a function is confined.
+    pub fn warrant(&self, config: &Config, command: CommandRef, args: &Args<'_>) -> Option<u32> {
         let is_proof_used = config.ringmaster.ingress_parallel_scripts != ParallelScripts::Yes;
         let is_confined = Summary::of(self.known_code(command, args)?.text()).is_confined();
-        (is_proof_used && is_confined).then(|| self.libraries_digest().to_le_bytes())
+        (is_proof_used && is_confined).then(|| self.libraries_digest())
     }
 
     /// Whether a call with a warrant is that of a function which is not confined here.
@@ -171,12 +171,6 @@ impl Scripting {
     pub fn libraries_digest(&self) -> u32 {
         self.engine.libraries_digest()
     }
-}
-
-/// The digest that a call with a warrant needs, if it is that of a function.
-#[inline]
-pub fn needed_libraries(command: CommandRef, args: &Args<'_>) -> Option<u32> {
-    is_function(command).then(|| args[args.len() - 1].try_into().ok())?.map(u32::from_le_bytes)
 }
 
 /// KEYS and ARGV of a call; `None` if its number of keys is wrong.

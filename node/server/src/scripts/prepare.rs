@@ -136,7 +136,7 @@ pub fn run_script(
 }
 
 #[inline]
-pub(super) fn is_function(command: CommandRef) -> bool {
+pub fn is_function(command: CommandRef) -> bool {
     matches!(command.run, Run::Server(ServerCommand::Fcall | ServerCommand::FcallRo))
 }
 

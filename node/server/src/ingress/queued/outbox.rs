@@ -15,7 +15,7 @@ use crate::ingress::queued::backlog::advance_backlogs;
 use crate::ingress::queued::{may_fill, prepare_logs};
 use crate::mesh::frame::{self, Header};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
-use crate::scripts::needed_libraries;
+use crate::scripts::is_function;
 
 /// The initial size of a piece, in bytes.
 const PIECE_LEN: usize = 1024;
@@ -45,7 +45,7 @@ impl Batch {
             self.tied.extend([last, core]);
             self.step += 1;
         }
-        let libraries = header.is_confined.then(|| needed_libraries(command, args)).flatten();
+        let libraries = header.warrant.filter(|_| is_function(command));
         self.all.slots.push(SlotUse { core, slot: header.slot, may_fill: may_fill(command), libraries });
         let piece = self.all.of(core, PIECE_LEN);
         piece.needs = Admits::Commands;
