@@ -482,9 +482,7 @@ impl BlockedClients {
 
     /// Takes the client of [`BlockedClients::next_due`].
     pub fn take_due(&mut self) -> Option<SessionId> {
-        let Some((session, _)) = self.due.pop_front() else { return self.queues.take() };
-        self.queues.forget_taken();
-        Some(session)
+        self.due.pop_front().map(|(session, _)| session).or_else(|| self.queues.take())
     }
 
     /// The same for a cross-core transaction, unless another has become the next meanwhile.
@@ -496,9 +494,11 @@ impl BlockedClients {
         }
     }
 
-    /// The client that was just taken got nothing from its key. Leaves out those that want the same.
+    /// The next client would get nothing from its key. Leaves it out, with those that want the same.
     pub fn skip_alike(&mut self) {
-        self.queues.skip_queue();
+        if self.due.pop_front().is_none() {
+            self.queues.skip_queue();
+        }
     }
 
     /// Whether any client waits for a key of a slot that `is_so`.

@@ -40,8 +40,6 @@ pub(super) struct Queues {
     offered: Bytes,
     /// For each of its queues that is not done: the serial number at which it goes on.
     places: BTreeSet<(u64, Want)>,
-    /// The place behind the client that was taken last.
-    behind_taken: Option<(u64, Want)>,
 }
 
 impl Queues {
@@ -110,20 +108,14 @@ impl Queues {
     /// Takes the client of [`Queues::peek`].
     pub fn take(&mut self) -> Option<SessionId> {
         let (session, _) = self.peek()?;
-        self.behind_taken = self.places.pop_first().map(|(serial, want)| (serial + 1, want));
-        self.places.extend(self.behind_taken.clone());
+        let (serial, want) = self.places.pop_first()?;
+        self.places.insert((serial + 1, want));
         Some(session)
     }
 
-    /// Another client has been taken since, which was in no queue.
-    pub fn forget_taken(&mut self) {
-        self.behind_taken = None;
-    }
-
-    /// Does not offer the key to the rest of the queue from which a client has just been taken.
+    /// Does not offer the key to the client of [`Queues::peek`], nor to the rest of its queue.
     pub fn skip_queue(&mut self) {
-        if let Some(place) = self.behind_taken.take() {
-            self.places.remove(&place);
-        }
+        self.peek();
+        self.places.pop_first();
     }
 }

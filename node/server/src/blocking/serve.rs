@@ -70,9 +70,12 @@ fn serve_in_order(core: &mut Core) -> bool {
                 Pop::Nothing | Pop::NeedsLock => return true,
             }
         }
-        let can_serve = servable.is_some();
-        core.blocked.take_due();
-        if can_serve { rerun_blocked(core, session) } else { core.blocked.skip_alike() }
+        if servable.is_some() {
+            core.blocked.take_due();
+            rerun_blocked(core, session);
+        } else {
+            core.blocked.skip_alike();
+        }
     }
     false
 }

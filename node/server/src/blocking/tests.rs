@@ -143,7 +143,6 @@ fn clients_that_want_different_things_of_a_key_keep_their_order() {
     blocked.written(&"a".into());
     assert_eq!(take_due(&mut blocked), [1, 2, 3, 4, 5]);
     blocked.written(&"a".into());
-    assert_eq!(blocked.take_due(), Some(session(1)));
     blocked.skip_alike();
     assert_eq!(take_due(&mut blocked), [2, 4]);
 }
