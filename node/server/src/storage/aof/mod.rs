@@ -54,7 +54,7 @@ use crate::storage::aof::links::Links;
 use crate::storage::aof::progress::AofProgress;
 use crate::storage::aof::resume::StreamMarks;
 use crate::storage::aof::rewrite_state::Rewrites;
-use crate::storage::aof::writer::{WriteOutcome, Writer};
+use crate::storage::aof::writer::Writer;
 
 /// The time between two sync points, in milliseconds.
 const SYNC_POINT_MS: u64 = 10;
@@ -374,7 +374,7 @@ impl Aof {
     pub(super) fn write(&mut self) -> bool {
         let Some(writer) = &mut self.writer else { return true };
         self.links.iter_mut().for_each(|links| links.before_write(writer, self.state == State::On));
-        let has_succeeded = !matches!(writer.write(), WriteOutcome::Failed);
+        let has_succeeded = writer.write();
         self.links.iter_mut().for_each(|links| links.note_write(has_succeeded));
         has_succeeded
     }

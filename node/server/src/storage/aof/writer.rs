@@ -67,17 +67,6 @@ struct SyncFailure {
     is_new: bool,
 }
 
-/// The result of [`Writer::write`].
-#[derive(Debug)]
-pub enum WriteOutcome {
-    /// There was nothing to write.
-    Nothing,
-    /// Everything was written.
-    All,
-    /// The write failed; bytes that were not written stay in the buffer.
-    Failed,
-}
-
 /// Writes commands to the current file.
 pub struct Writer {
     file: File,
@@ -287,10 +276,10 @@ impl Writer {
         self.write_error.or(self.sync_failure.as_ref().map(|failure| failure.errno))
     }
 
-    /// Writes the buffer to the file.
-    pub fn write(&mut self) -> WriteOutcome {
+    /// Writes the buffer to the file. Returns false if that fails, and then the rest stays in the buffer.
+    pub fn write(&mut self) -> bool {
         if self.buffer.is_empty() {
-            return WriteOutcome::Nothing;
+            return true;
         }
         self.append_checksum();
         let (taken, error) = write_some(&mut self.file, &self.buffer);
@@ -311,12 +300,12 @@ impl Writer {
         if let Some(error) = error {
             probe::mark(Mark::AofWriteFails);
             self.write_error = Some(errno(&error));
-            return WriteOutcome::Failed;
+            return false;
         }
         if self.write_error.take().is_some() {
             notice!("AOF write error looks solved. The server can write again.");
         }
-        WriteOutcome::All
+        true
     }
 
     fn append_checksum(&mut self) {
@@ -420,7 +409,7 @@ impl Writer {
     /// # Errors
     /// The system's error. What was not written stays in the buffer.
     pub fn flush(&mut self) -> io::Result<()> {
-        if let (WriteOutcome::Failed, Some(errno)) = (self.write(), self.write_error) {
+        if let (false, Some(errno)) = (self.write(), self.write_error) {
             return Err(io::Error::from_raw_os_error(errno));
         }
         self.file.sync_data().inspect_err(|e| self.note_sync_error(e))?;
