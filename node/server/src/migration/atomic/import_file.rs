@@ -18,7 +18,7 @@ use runtime::executor;
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
-use crate::migration::atomic::abort::drop_import;
+use crate::migration::atomic::abort::fail_import_because;
 use crate::process::session::SessionId;
 use crate::storage;
 
@@ -61,7 +61,7 @@ fn begin_saving_import(core: &mut Core, sender: SessionId, response: &'static st
             probe::mark(Mark::ImportIsSaved);
             tell_source(&mut core.borrow_mut(), sender, response);
         } else {
-            fail_unsaved_import(&mut core.borrow_mut(), sender, "The imported keys cannot be saved");
+            fail_import_because(&mut core.borrow_mut(), sender, "The imported keys cannot be saved");
         }
         remove_unless_claimed(&core, sender, &holding.slots, &path).await;
     });
@@ -88,17 +88,11 @@ fn begin_securing_import(core: &mut Core, sender: SessionId, response: &'static 
                     .for_each(|import| import.progress.begin_wait(now_ms));
                 tell_source(core, sender, response);
             } else {
-                fail_unsaved_import(&mut core.borrow_mut(), sender, NOT_LOGGED);
+                fail_import_because(&mut core.borrow_mut(), sender, NOT_LOGGED);
             }
         });
     }
     is_needed
-}
-
-pub fn fail_unsaved_import(core: &mut Core, sender: SessionId, why: &'static str) {
-    if let Some(import) = core.migration.imports.take_of(sender) {
-        drop_import(core, &import, why);
-    }
 }
 
 pub fn tell_source(core: &mut Core, sender: SessionId, word: &str) {

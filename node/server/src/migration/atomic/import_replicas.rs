@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 
 use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
+use crate::migration::atomic::abort::fail_import_because;
 use crate::migration::atomic::import::ask_replicas;
-use crate::migration::atomic::import_file::{begin_storing_import, fail_unsaved_import, tell_source};
+use crate::migration::atomic::import_file::{begin_storing_import, tell_source};
 use crate::migration::replicas::replicas_reach;
 use crate::process::session::SessionId;
 use crate::scripts::spawn_between_scripts;
@@ -30,7 +31,7 @@ pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'
         let core = &mut *core.borrow_mut();
         let now_ms = core.env.bus_now();
         let Some(import) = core.migration.imports.of_mut(sender).filter(|_| is_replicated) else {
-            return fail_unsaved_import(core, sender, REPLICAS_LAG);
+            return fail_import_because(core, sender, REPLICAS_LAG);
         };
         import.progress.begin_wait(now_ms);
         if !begin_storing_import(core, sender, response) {
