@@ -5,7 +5,7 @@
 //!
 //! Source: the page "Client-side caching reference" and the command pages of CLIENT TRACKING and CLIENT CACHING.
 
-use base::{Slot, key_slot};
+use base::Slot;
 use bytes::Bytes;
 use cluster::SlotSet;
 use commands::Args;
@@ -149,13 +149,13 @@ pub fn invalidate_all(core: &mut Core) {
 
 /// Notifies the clients that have read keys of `slot`. Those that are missing are now created on another core.
 pub fn invalidate_reads_in(core: &mut Core, slot: Slot) {
-    let read = core.tracking.table.keys_where(|key| key_slot(key) == slot);
+    let read = Vec::from_iter(core.tracking.table.keys_in(slot));
     read.iter().for_each(|key| invalidate(core, key, None, true));
 }
 
 /// Notifies clients of all keys in these slots, which are about to leave this core.
 pub fn invalidate_slots(core: &mut Core, slots: &SlotSet) {
-    let mut gone = core.tracking.table.keys_where(|key| slots.contains(key_slot(key)));
+    let mut gone = Vec::from_iter(slots.iter().flat_map(|slot| core.tracking.table.keys_in(slot)));
     if !core.tracking.prefixes.is_empty() {
         let mut add = |entry: EntryRef<'_>| gone.push(Bytes::copy_from_slice(entry.key()));
         for (_, keys) in core.data.keys().each() {

@@ -4,12 +4,15 @@
 //! once, and remembered again with its next read. The entries of closed clients stay until their keys change.
 //!
 //! `tracking-table-max-keys` limits the number of keys, and a key that must make room is chosen at random. For that the
-//! keys are in an array, and a map has the position of each.
+//! keys are in an array, and maps have the position of each. There is a map for each slot, so that moving one costs no more
+//! than its own keys.
 
 use std::collections::{BTreeSet, HashMap};
 use std::mem;
 
+use base::{Slot, key_slot};
 use bytes::Bytes;
+use store::hash::Seeded;
 
 use crate::process::session::SessionId;
 
@@ -61,7 +64,7 @@ struct Tracked {
 pub struct Table {
     tracked: Vec<Tracked>,
     /// The position of each key in `tracked`.
-    places: HashMap<Bytes, usize>,
+    places: HashMap<Slot, HashMap<Bytes, usize>, Seeded>,
     /// The number of pairs of a key and a client.
     items: usize,
 }
@@ -84,11 +87,12 @@ impl Table {
 
     /// Notes that a client has read a key.
     pub fn remember(&mut self, key: &[u8], session: SessionId) {
-        let new = match self.places.get(key) {
+        let places = self.places.entry(key_slot(key)).or_default();
+        let new = match places.get(key) {
             Some(place) => self.tracked[*place].readers.add(session),
             None => {
                 let key = Bytes::copy_from_slice(key);
-                self.places.insert(key.clone(), self.tracked.len());
+                places.insert(key.clone(), self.tracked.len());
                 self.tracked.push(Tracked { key, readers: Readers::One(session) });
                 true
             }
@@ -98,10 +102,15 @@ impl Table {
 
     /// Removes a key. Returns the clients that have read it.
     pub fn take(&mut self, key: &[u8]) -> Option<Readers> {
-        let place = self.places.remove(key)?;
+        let slot = key_slot(key);
+        let places = self.places.get_mut(&slot)?;
+        let place = places.remove(key)?;
+        if places.is_empty() {
+            self.places.remove(&slot);
+        }
         let Tracked { readers, .. } = self.tracked.swap_remove(place);
         if let Some(moved) = self.tracked.get(place) {
-            self.places.insert(moved.key.clone(), place);
+            self.places.entry(key_slot(&moved.key)).or_default().insert(moved.key.clone(), place);
         }
         self.items -= readers.len();
         Some(readers)
@@ -112,9 +121,9 @@ impl Table {
         self.tracked.get(place).map(|tracked| tracked.key.clone())
     }
 
-    /// All keys for which `picked` returns true.
-    pub fn keys_where(&self, picked: impl Fn(&[u8]) -> bool) -> Vec<Bytes> {
-        self.tracked.iter().map(|tracked| &tracked.key).filter(|key| picked(key)).cloned().collect()
+    /// All keys of `slot`.
+    pub fn keys_in(&self, slot: Slot) -> impl Iterator<Item = Bytes> {
+        self.places.get(&slot).into_iter().flat_map(HashMap::keys).cloned()
     }
 
     /// Removes all keys. Returns the old table, which the caller frees.
@@ -142,7 +151,7 @@ mod tests {
         assert_eq!(readers, [session(1), session(2), session(3)]);
         assert!(table.take(b"a").is_none());
         assert_eq!((table.len(), table.items()), (2, 2));
-        assert_eq!(table.keys_where(|key| key == b"c"), ["c"]);
+        assert_eq!(Vec::from_iter(table.keys_in(key_slot(b"c"))), ["c"]);
         // The last key took the place of the first.
         assert_eq!(table.key_at(0).unwrap(), "c");
         assert_eq!(table.take(b"c").unwrap().iter().collect::<Vec<_>>(), [session(2)]);
