@@ -178,3 +178,34 @@ fn a_replica_loses_a_key_that_goes_to_another_host_with_the_port_of_a_sibling() 
     wait_until("it has caught up", || copy.line("EXISTS last") == Value::Integer(1));
     expect(&mut copy, "EXISTS b", ":0");
 }
+
+#[test]
+fn watch_notices_a_write_on_the_target_however_the_move_ends() {
+    for (is_moved, end) in [(true, "NODE"), (true, "STABLE"), (false, "NODE")] {
+        let server = Server::start(2, &[]);
+        let mut watchers = [0, 1].map(|core| server.client_on(core));
+        if is_moved {
+            set_slot(&server, 1, "IMPORTING", 0);
+            set_slot(&server, 0, "MIGRATING", 1);
+        }
+        watchers.iter_mut().for_each(|watcher| expect(watcher, "WATCH b;GET b", "null"));
+        if end == "NODE" {
+            (0..2).for_each(|core| set_slot(&server, core, "NODE", 1));
+        }
+        expect(&mut server.core(1), "ASKING;SET b other", "+OK");
+        if end == "STABLE" {
+            expect(&mut server.core(0), &format!("CLUSTER SETSLOT {} STABLE", base::key_slot(b"b")), "+OK");
+        }
+        watchers.iter_mut().for_each(|watcher| expect(watcher, "MULTI;SET a 1;EXEC", "null"));
+    }
+}
+
+#[test]
+fn a_cached_miss_is_invalidated_when_its_empty_slot_is_assigned_to_another_core() {
+    let server = Server::start(2, &[]);
+    let mut reader = server.client_on(0);
+    expect(&mut reader, "HELLO 3;CLIENT TRACKING ON;GET b", "null");
+    (0..2).for_each(|core| set_slot(&server, core, "NODE", 1));
+    expect(&mut server.core(1), "SET b new", "+OK");
+    assert_eq!(next(&mut reader), ">[invalidate, *[b]]");
+}

@@ -18,7 +18,7 @@ use crate::migration::{
 use crate::process::session::SessionId;
 use crate::replication::{SYNC_PATIENCE, Wait, WaitKind};
 use crate::telemetry::Fields;
-use crate::{migration, replication, route, tracking};
+use crate::{migration, replication, route, writes};
 
 /// Default time that SETSLOT waits for replicas, in milliseconds.
 const SET_SLOT_TIMEOUT_MS: u64 = 2000;
@@ -207,7 +207,7 @@ fn run_on_cluster(
         && let Ok((slot, SetSlot::Migrating(_) | SetSlot::Stable)) =
             core.cluster.read_set_slot(&words[1..], false)
     {
-        tracking::invalidate_reads_in(core, slot);
+        writes::doubt_missing_keys(core, slot);
     }
     core.cluster.command(words, &CoreKeys(core.data.keys()), client, core.env.bus_now())
 }

@@ -154,6 +154,10 @@ impl Core {
             Effect::SlotsReleased(slots) => {
                 self.telemetry.reset_slots(&slots);
                 pubsub::slots_released(self, &slots);
+                // A client of a core's own port gets a redirection instead.
+                if self.env.process().has_ingress() {
+                    writes::doubt_released_keys(self, &slots);
+                }
             }
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),
             Effect::Publish { channel, message, sharded, forward } => {

@@ -166,6 +166,11 @@ impl Watch {
         self.is_dirty(session) || self.keys_of(session).any(has_changed)
     }
 
+    /// Counts the watched keys of `slot` that are not among `keys` as changed.
+    pub fn missing_written(&mut self, keys: &Databases, slot: Slot) {
+        self.written_if(|watched| watched.slot == slot && watched.entry_in(keys).is_none());
+    }
+
     /// Counts all watched keys of `slots` as changed.
     pub fn slots_written(&mut self, slots: &SlotSet) {
         self.written_if(|watched| slots.contains(watched.slot));

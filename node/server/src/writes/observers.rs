@@ -73,6 +73,18 @@ pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, k
     core.update_event_recording();
 }
 
+/// Counts the keys of `slot` that are missing here as changed, because their writes may go to another core.
+pub fn doubt_missing_keys(core: &mut Core, slot: Slot) {
+    core.watch.missing_written(core.data.keys(), slot);
+    tracking::invalidate_reads_in(core, slot);
+}
+
+/// The same for all keys of `slots`, which this core no longer has.
+pub fn doubt_released_keys(core: &mut Core, slots: &[Slot]) {
+    core.watch.slots_written(&slots.iter().copied().collect());
+    slots.iter().for_each(|slot| tracking::invalidate_reads_in(core, *slot));
+}
+
 /// Ends the watches of `session` on this core. Returns whether one of the keys has changed.
 pub fn end_watches(core: &mut Core, session: SessionId) -> bool {
     let changed = core.watch.has_changed(&core.env, &core.cluster, &core.data, session);
