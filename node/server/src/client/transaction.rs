@@ -34,6 +34,8 @@ pub struct Transaction {
     queueing: bool,
     /// The queued commands.
     queue: Vec<Queued>,
+    /// Their memory, in bytes.
+    queue_bytes: usize,
     /// The database that the last SELECT among them names.
     selected: Option<DbIndex>,
     /// A command could not be queued: EXEC will fail.
@@ -91,6 +93,7 @@ impl Transaction {
     /// Queues a command. `slot` is that of its keys, if it has any.
     pub fn push(&mut self, queued: Queued, slot: Option<Slot>) {
         self.cross_slot |= slot.is_some_and(|slot| *self.slot.get_or_insert(slot) != slot);
+        self.queue_bytes += queued.memory();
         self.queue.push(queued);
     }
 
@@ -186,7 +189,7 @@ impl Transaction {
 
     /// Its memory, in bytes.
     pub fn memory(&self) -> usize {
-        size_of::<Transaction>() + self.queue.iter().map(Queued::memory).sum::<usize>()
+        size_of::<Transaction>() + self.queue_bytes
     }
 }
 

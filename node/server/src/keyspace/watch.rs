@@ -4,7 +4,7 @@
 //! the key and are not marked yet, so it costs the same with any number of them. EXEC checks that mark, and whether a
 //! watched key has expired since.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use base::Slot;
 use bytes::Bytes;
@@ -27,8 +27,8 @@ pub struct Watch {
 #[derive(Default)]
 struct Watchers {
     all: BTreeSet<(DbIndex, SessionId)>,
-    /// Those for which the key has not changed yet.
-    unmarked: BTreeSet<(DbIndex, SessionId)>,
+    /// Those for which the key has not changed yet, each with the place of the key among its own.
+    unmarked: BTreeMap<(DbIndex, SessionId), usize>,
 }
 
 /// A key that a client watches.
@@ -88,8 +88,8 @@ impl Watch {
     pub fn add(&mut self, session: SessionId, key: WatchedKey) {
         let watchers = self.by_key.entry(key.key.clone()).or_default();
         if watchers.all.insert((key.db, session)) {
-            watchers.unmarked.insert((key.db, session));
             let watched = self.by_session.entry(session).or_default();
+            watchers.unmarked.insert((key.db, session), watched.keys.len());
             watched.bytes += size_of::<WatchedKey>() + size_of::<(SessionId, DbIndex)>() + key.key.len();
             watched.keys.push(key);
         }
@@ -102,16 +102,14 @@ impl Watch {
 
     /// `key` was deleted because it had expired. That is a change only for clients that watched it before it expired.
     pub fn expired(&mut self, db: DbIndex, key: &[u8]) {
-        self.mark_watchers(db, key, |keys| {
-            keys.iter().any(|own| own.db == db && own.key == key && !own.was_expired)
-        });
+        self.mark_watchers(db, key, |watched| !watched.was_expired);
     }
 
-    fn mark_watchers(&mut self, db: DbIndex, key: &[u8], is_change: impl Fn(&[WatchedKey]) -> bool) {
+    fn mark_watchers(&mut self, db: DbIndex, key: &[u8], is_change: impl Fn(&WatchedKey) -> bool) {
         let Some(watchers) = self.by_key.get_mut(key) else { return };
-        watchers.unmarked.retain(|(own, session)| {
+        watchers.unmarked.retain(|(own, session), place| {
             let Some(watched) = self.by_session.get_mut(session).filter(|_| *own == db) else { return true };
-            watched.dirty |= is_change(&watched.keys);
+            watched.dirty |= is_change(&watched.keys[*place]);
             !watched.dirty
         });
     }
