@@ -21,7 +21,7 @@ fn ping_waits_for_a_stalled_core_and_service_resumes_with_it() {
 }
 
 /// How many requests the first core has sent to its siblings.
-fn forwarded(server: &Server) -> u64 {
+pub(super) fn forwarded(server: &Server) -> u64 {
     server.core(0).info_number("ringmaster_forwarded_commands")
 }
 

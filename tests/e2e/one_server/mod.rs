@@ -3,6 +3,7 @@
 
 mod aggregation;
 mod blocking;
+mod caching;
 mod client_moves;
 mod databases;
 mod health;

@@ -90,11 +90,6 @@ pub enum Message {
     },
     /// The connection to which a client of the receiver redirects is gone.
     RedirectBroken(SessionId, SessionId),
-    /// All keys of the sender were deleted, so tracking clients must drop all keys they cached from it.
-    AllInvalid {
-        /// The receiver has deleted its own keys at the same moment.
-        in_transaction: bool,
-    },
     /// A question from the sender's metrics port, with its number.
     Ask(u64, Question),
     /// The answer to the receiver's question with this number.

@@ -65,7 +65,6 @@ impl Core {
                     tracking::on_redirected(self, session, target, keys.as_deref())
                 }
                 Message::RedirectBroken(session, target) => tracking::break_redirect(self, session, target),
-                Message::AllInvalid { in_transaction } => tracking::on_all_invalid(self, in_transaction),
                 Message::Ask(id, question) => metrics::answer_sibling(self, core, id, question),
                 Message::Answer(id, answer) => self.questions.answered(id, core, *answer),
                 Message::Report(session, reply_seq, report) => {

@@ -98,6 +98,10 @@ pub enum InvalidationKind {
     Own = 1,
     /// It uses broadcasting mode (BCAST).
     Broadcast = 2,
+    /// All keys of the sender were deleted. That concerns all clients of the receiver.
+    Flush = 3,
+    /// The same, and the receiver has deleted its own keys at that moment.
+    CommonFlush = 4,
 }
 
 /// Flag in a request's second byte: the reply uses RESP3.
@@ -127,6 +131,11 @@ const ENDS_WAIT: u32 = 1 << 30;
 /// `session` as the receiver of a reply that ends its cross-core wait.
 pub fn ending_wait(session: SessionId) -> SessionId {
     SessionId { generation: session.generation | ENDS_WAIT, ..session }
+}
+
+/// What a frame for all clients of `core` has in place of a session. No client has its generation.
+pub fn all_clients(core: u16) -> SessionId {
+    SessionId { core, index: 0, generation: 1 << 24 }
 }
 
 /// A frame read by [`read_reply`].
@@ -335,7 +344,9 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
     let kind = match number {
         0 => InvalidationKind::Read,
         1 => InvalidationKind::Own,
-        _ => InvalidationKind::Broadcast,
+        2 => InvalidationKind::Broadcast,
+        3 => InvalidationKind::Flush,
+        _ => InvalidationKind::CommonFlush,
     };
     let mut keys = Vec::new();
     while !bytes.is_empty() {

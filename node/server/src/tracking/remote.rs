@@ -12,7 +12,7 @@ use crate::mesh::frame::InvalidationKind;
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
 use crate::tracking::invalidate::{invalidate_reader, push_redirected, send_invalidation};
-use crate::tracking::{Invalidation, Mode, TrackingMode};
+use crate::tracking::{Invalidation, TrackingMode};
 
 /// Starts to notify a client of another core in broadcasting mode.
 pub fn add_remote_broadcast(core: &mut Core, broadcast: &Broadcast) {
@@ -54,14 +54,19 @@ pub fn release_invalidations(core: &mut Core) {
 
 /// Another core reports that keys have changed.
 pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
-    if !core.clients.is_current(session) {
-        return;
-    }
-    if kind != InvalidationKind::Broadcast {
-        return invalidate_reader(core, session, keys, kind == InvalidationKind::Own);
-    }
-    if core.tracking.of(session.index).is_some_and(|settings| settings.mode == Mode::Broadcast) {
-        send_invalidation(core, session, &Invalidation::Keys(keys));
+    let is_broadcasting = core.tracking.of(session.index).is_some_and(TrackingMode::is_broadcasting);
+    match kind {
+        // The clients were told at the flush, after their last reply.
+        InvalidationKind::CommonFlush if !core.tracking.flushed_before_replies => {}
+        InvalidationKind::Flush | InvalidationKind::CommonFlush => {
+            for client in core.tracking.of_ingress() {
+                send_invalidation(core, core.clients.session_at(client), &Invalidation::All);
+            }
+        }
+        _ if !core.clients.is_current(session) => {}
+        InvalidationKind::Broadcast if !is_broadcasting => {}
+        InvalidationKind::Broadcast => send_invalidation(core, session, &Invalidation::Keys(keys)),
+        _ => invalidate_reader(core, session, keys, kind == InvalidationKind::Own),
     }
 }
 
@@ -103,22 +108,14 @@ pub(super) fn request_broadcasts(core: &mut Core, session: SessionId, settings: 
 /// Tells the other cores that all keys of this core were deleted, because their clients may have some of them.
 pub(super) fn invalidate_all_remote(core: &mut Core) {
     if core.env.process().has_ingress() {
-        let in_transaction = core.coordinator.in_transaction();
+        let is_common = core.coordinator.in_transaction();
+        let kind = if is_common { InvalidationKind::CommonFlush } else { InvalidationKind::Flush };
         core.tracking.flushed_before_replies = core
             .clients
             .iter()
             .any(|client| client.has_reply_queue() && core.tracking.of(client.index()).is_some());
-        core.mesh.send_to_all(|| Message::AllInvalid { in_transaction });
-    }
-}
-
-/// All keys of another core were deleted: notifies the tracking clients of the ingress port.
-pub fn on_all_invalid(core: &mut Core, in_transaction: bool) {
-    if in_transaction && !core.tracking.flushed_before_replies {
-        // They have been told.
-        return;
-    }
-    for client in core.tracking.of_ingress() {
-        send_invalidation(core, core.clients.session_at(client), &Invalidation::All);
+        core.mesh
+            .siblings()
+            .for_each(|sibling| invalidate_remote(core, frame::all_clients(sibling), &[], kind));
     }
 }
