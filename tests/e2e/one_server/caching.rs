@@ -22,3 +22,16 @@ fn a_flush_follows_a_reply_that_waits_for_an_fsync() {
     while next(&mut reader) != "old" {}
     assert_eq!(next(&mut reader), ">[invalidate, null]");
 }
+
+#[test]
+fn a_script_in_a_pipeline_is_answered_before_its_own_write_invalidates_its_read() {
+    let server = Server::start(2, &[]);
+    let mut client = caching_client(&server);
+    let script = "local old = redis.call('GET', KEYS[1]) redis.call('INCR', KEYS[1]) return old";
+    expect(&mut client, "SET b 0", "+OK");
+    // The first call has yet to compile it.
+    for old in ["0", "1", "2"] {
+        send(&mut client, &format!("GET a;EVAL \"{script}\" 1 b"));
+        assert_eq!([(); 3].map(|()| next(&mut client)), ["old", old, ">[invalidate, *[b]]"]);
+    }
+}

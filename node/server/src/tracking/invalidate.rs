@@ -102,7 +102,8 @@ fn invalidate_readers(core: &mut Core, key: &Bytes, writer: Option<SessionId>) {
     let Some(readers) = core.tracking.table.take(key) else { return };
     for session in readers.iter() {
         let (own, keys) = (writer == Some(session), std::slice::from_ref(key));
-        if session.core != core.env.index() {
+        let is_held = core.tracking.held_invalidations.as_ref().is_some_and(|(held, _)| *held == session);
+        if session.core != core.env.index() || is_held {
             invalidate_remote(
                 core,
                 session,

@@ -93,7 +93,7 @@ impl TrackingMode {
 pub struct Tracking {
     /// At the last flush, a tracking client still awaited replies of siblings, which may have older values.
     flushed_before_replies: bool,
-    /// The client of a sibling whose command runs here, and the frames of the invalidations that follow its reply.
+    /// The client whose forwarded or blocked command runs here, and the frames of the invalidations that follow its reply.
     held_invalidations: Option<(SessionId, Vec<u8>)>,
     /// The tracking clients of this core, by index.
     clients: HashMap<u32, TrackingMode>,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::frame;
-use crate::mesh::frame::InvalidationKind;
+use crate::mesh::frame::{Answer, InvalidationKind};
 use crate::process::session::SessionId;
 use crate::tracking::broadcast::Broadcast;
 use crate::tracking::invalidate::{invalidate_reader, push_redirected, send_invalidation};
@@ -29,7 +29,7 @@ pub fn end_remote_broadcast(core: &mut Core, session: SessionId) {
     core.update_event_recording();
 }
 
-/// Notifies a client of another core that keys have changed.
+/// Notifies a client of another core that keys have changed, or one whose invalidations are held.
 pub(super) fn invalidate_remote(core: &mut Core, session: SessionId, keys: &[Bytes], kind: InvalidationKind) {
     let held = core.tracking.held_invalidations.as_mut().filter(|(running, _)| *running == session);
     if let Some(out) = held.map(|(_, frames)| frames).or(core.mesh.replies(session.core)) {
@@ -37,7 +37,8 @@ pub(super) fn invalidate_remote(core: &mut Core, session: SessionId, keys: &[Byt
     }
 }
 
-/// Keeps the invalidations for a client of a sibling until its running command has been answered.
+/// Keeps the invalidations for a client until its running command has been answered. One of this core needs that too if
+/// the command has come through the gate, because a push passes the replies that are still missing.
 pub fn hold_invalidations(core: &mut Core, session: SessionId) {
     release_invalidations(core);
     core.tracking.held_invalidations = Some((session, Vec::new()));
@@ -45,10 +46,15 @@ pub fn hold_invalidations(core: &mut Core, session: SessionId) {
 
 /// Sends what [`hold_invalidations`] has kept.
 pub fn release_invalidations(core: &mut Core) {
-    if let Some((session, frames)) = core.tracking.held_invalidations.take()
-        && let Some(out) = core.mesh.replies(session.core)
+    let Some((session, frames)) = core.tracking.held_invalidations.take() else { return };
+    if let Some(out) = core.mesh.replies(session.core) {
+        return out.extend(frames);
+    }
+    let mut frames = &frames[..];
+    while !frames.is_empty()
+        && let (_, _, Answer::Invalidation(kind, keys)) = frame::read_reply(&mut frames)
     {
-        out.extend(frames);
+        on_invalidation(core, session, kind, &keys);
     }
 }
 
