@@ -5,6 +5,7 @@ use std::thread;
 
 use kit::{Client, Value, wait_until};
 
+use super::health::forwarded;
 use super::{Server, expect, next, send};
 
 /// Of two cores, the first owns `b` and the second `a`.
@@ -154,4 +155,18 @@ fn a_core_with_many_clients_passes_new_connections_on() {
     // The kernel gives it about 100, of which it keeps every fourth.
     let kept = (0..400).filter(is_on_first).count();
     assert!((1..70).contains(&kept), "{kept}");
+}
+
+#[test]
+fn a_connection_does_not_move_to_a_stalled_core() {
+    let server = server();
+    let (mut client, mut checker) = (server.client_on(0), server.client_on(0));
+    // The votes of one read have no effect before the next.
+    expect(&mut client, &["GET a"; 20].join(";"), "null");
+    let (before, _stalled) = (forwarded(&server), server.stall(1, "1000"));
+    wait_until("a health check asks the stalled core", || {
+        send(&mut checker, "PING");
+        forwarded(&server) > before
+    });
+    expect(&mut client, "GET b", "null");
 }

@@ -208,13 +208,14 @@ impl Clients {
         mem::take(&mut self.moves.leaving)
     }
 
-    /// Removes a connection that leaves for core `to`, once the ring has let go of it.
+    /// Removes a connection that leaves for core `to`, once the ring has let go of it. It stays if that core `is_late`: its
+    /// next request may not need that core at all.
     pub fn try_to_leave(
         &mut self,
         env: &Env,
         ring: &mut ClientRing,
-        session: SessionId,
-        to: u16,
+        (session, to): (SessionId, u16),
+        is_late: bool,
     ) -> Departure {
         let Some(mut client) = self.take(session) else { return Departure::None };
         if client.is_open() && client.endpoint.receiving {
@@ -225,13 +226,15 @@ impl Clients {
         } else if env.process().client_moves().begin(to, env.bus_now())
             && client.is_open()
             && !client.affinity.is_pinned
+            && !is_late
         {
             probe::mark(Mark::ClientMoves);
             self.recv_rearm.retain(|index| *index != session.index);
             self.remove(&mut client);
             client.into_moving().depart()
         } else {
-            client.wait = Wait::Nothing;
+            // It needs new votes, or each of its requests would try again.
+            (client.wait, client.affinity.lead) = (Wait::Nothing, 0);
             self.put(client);
             self.queue_flush(session.index);
             Departure::CalledOff

@@ -12,7 +12,8 @@ use crate::mesh::sized_message::SizedMessage;
 pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
     core.clients.keep_promises(ring);
     for (session, to) in core.clients.take_leaving() {
-        match core.clients.try_to_leave(&core.env, ring, session, to) {
+        let is_late = core.mesh.pulses().is_late(to, core.env.steady_ms());
+        match core.clients.try_to_leave(&core.env, ring, (session, to), is_late) {
             Departure::None => {}
             Departure::CalledOff => end_move(core),
             Departure::Left(client, bytes) => {
