@@ -197,7 +197,7 @@ impl<F: Format> Snapshot<F> {
     pub fn new(mut format: F, keys: &Databases, slots: SlotSet, compress: bool) -> Snapshot<F> {
         let (mut parts, mut count, mut first) = (Vec::new(), 0, (0, 0));
         for (db, id) in keys.ids() {
-            let Some(keys) = keys.by_id(id) else { continue };
+            let Some(keys) = keys.by_id(db, id) else { continue };
             // A slot that is empty now has nothing to write, whatever it gets later.
             let mut slots_left = SlotSet::new();
             for slot in keys.slots_with_keys().filter(|slot| slots.contains(*slot)) {
@@ -333,7 +333,9 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
         }
         for index in 0..self.parts.len() {
             let part = &mut self.parts[index];
-            let Some(keys) = keys.by_id(part.id).filter(|_| part.slots_left.contains(slot)) else { continue };
+            let Some(keys) = keys.by_id(part.db, part.id).filter(|_| part.slots_left.contains(slot)) else {
+                continue;
+            };
             part.slots_left.set(slot, false);
             let noted = part.keys_to_skip.remove(&slot);
             for entry in keys.slot(slot).iter() {
@@ -364,7 +366,7 @@ impl<F: Format> Snapshot<F> {
     fn begin_slot(&mut self, keys: &Databases) -> bool {
         while let Some(part) = self.parts.last_mut() {
             let mut from = 0;
-            while let Some((slot, keys)) = part.slots_left.next(from).zip(keys.by_id(part.id)) {
+            while let Some((slot, keys)) = part.slots_left.next(from).zip(keys.by_id(part.db, part.id)) {
                 part.slots_left.set(slot, false);
                 if keys.slot_len(slot) > 0 {
                     self.walk = Some(Walk { slot, next: Some(0), todo: Vec::new() });
@@ -381,7 +383,7 @@ impl<F: Format> Snapshot<F> {
     /// Takes the next key of the walk. If none is left, selects more keys or completes the slot.
     fn next_entry<'a>(&mut self, keys: &'a Databases) -> Option<(DbIndex, EntryRef<'a>)> {
         let (walk, part) = (self.walk.as_mut()?, self.parts.last_mut()?);
-        let Some(keys) = keys.by_id(part.id) else {
+        let Some(keys) = keys.by_id(part.db, part.id) else {
             self.walk = None;
             return None;
         };

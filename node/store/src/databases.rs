@@ -195,9 +195,11 @@ impl Databases {
         self.numbered().map(|(db, database)| (db, database.id))
     }
 
-    /// The keyspace with this ID. If it no longer exists, it was empty.
-    pub fn by_id(&self, id: KeyspaceId) -> Option<&Keyspace> {
-        let mut all = self.numbered().map(|(_, database)| database).chain(&self.flushed);
+    /// The keyspace with this ID, which was database `db` once. If it no longer exists, it was empty.
+    pub fn by_id(&self, db: DbIndex, id: KeyspaceId) -> Option<&Keyspace> {
+        let former = self.others.get(usize::from(db)).and_then(Option::as_deref);
+        let likely = iter::once(&self.selected).chain(former).chain(&self.flushed);
+        let mut all = likely.chain(self.others.iter().filter_map(Option::as_deref));
         all.find(|database| database.id == id).map(|database| &database.keys)
     }
 
@@ -307,8 +309,8 @@ mod tests {
         databases.select(7);
         databases.flush_selected();
         assert_eq!(databases.in_use(), [0]);
-        assert!(databases.by_id(id).unwrap().get(Slot::ZERO, b"0").is_some());
+        assert!(databases.by_id(0, id).unwrap().get(Slot::ZERO, b"0").is_some());
         databases.take_flushed(&mut LazyFreeQueue::new());
-        assert!(databases.by_id(id).is_none());
+        assert!(databases.by_id(0, id).is_none());
     }
 }

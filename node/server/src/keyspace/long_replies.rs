@@ -9,7 +9,7 @@ use commands::LongReply;
 use resp::Reply;
 use runtime::clock::TscInstant;
 use store::types::Hash;
-use store::{Databases, EntryRef, KeyspaceId};
+use store::{Databases, DbIndex, EntryRef, KeyspaceId};
 
 use crate::process::session::SessionId;
 
@@ -27,6 +27,7 @@ pub struct OpenReply {
     pub spent_ns: u64,
     /// `None` once the reply is complete.
     rest: Option<LongReply>,
+    db: DbIndex,
     keyspace: KeyspaceId,
     slot: Slot,
     key: Box<[u8]>,
@@ -39,6 +40,7 @@ impl OpenReply {
             reply,
             spent_ns: 0,
             rest: Some(rest),
+            db: keys.selected(),
             keyspace: keys.selected_id(),
             slot: key_slot(key),
             key: key.into(),
@@ -46,7 +48,7 @@ impl OpenReply {
     }
 
     fn entry<'a>(&self, keys: &'a Databases) -> Option<EntryRef<'a>> {
-        keys.by_id(self.keyspace)?.get(self.slot, &self.key)
+        keys.by_id(self.db, self.keyspace)?.get(self.slot, &self.key)
     }
 
     fn is_about(&self, keys: &Databases, key: &[u8]) -> bool {
