@@ -15,8 +15,8 @@ use crate::{EntryRef, Keyspace, LazyFreeQueue, SlotSet, SlotTable};
 /// The number of a database, as SELECT takes it.
 pub type DbIndex = u16;
 
-/// Identifies a keyspace for as long as it exists, even if SWAPDB or FLUSHDB changes its number.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+/// Identifies a keyspace for as long as it exists, even if SWAPDB or FLUSHDB changes its number. A later one has a greater ID.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Default)]
 pub struct KeyspaceId(u64);
 
 #[derive(Default)]
@@ -34,6 +34,7 @@ pub struct Databases {
     others: Vec<Option<Box<Database>>>,
     /// Flushed keyspaces that snapshots still read.
     flushed: Vec<Database>,
+    flushed_bytes: usize,
     last_id: u64,
     /// The slots that show another core's table, each with the local table that it replaced.
     displaced: BTreeMap<Slot, SlotTable>,
@@ -72,6 +73,11 @@ impl Databases {
     /// The ID of the selected keyspace.
     pub fn selected_id(&self) -> KeyspaceId {
         self.selected.id
+    }
+
+    /// The greatest ID so far.
+    pub fn last_id(&self) -> KeyspaceId {
+        KeyspaceId(self.last_id)
     }
 
     /// Selects a database, and returns the one that was selected.
@@ -229,12 +235,18 @@ impl Databases {
         self.flushed.extend(self.others.drain(..).flatten().map(|database| *database));
     }
 
-    /// Moves the keys of flushed databases to `garbage`.
-    pub fn take_flushed(&mut self, garbage: &mut LazyFreeQueue) {
+    /// The [bytes](Keyspace::bytes) of the databases that [`Databases::take_flushed`] has left.
+    pub fn flushed_bytes(&self) -> usize {
+        self.flushed_bytes
+    }
+
+    /// Moves the keys of flushed databases to `garbage`, except for one that `is_read` still.
+    pub fn take_flushed(&mut self, garbage: &mut LazyFreeQueue, is_read: impl Fn(KeyspaceId) -> bool) {
         self.flushed
-            .drain(..)
+            .extract_if(.., |database| !is_read(database.id))
             .flat_map(|database| database.keys.into_tables())
             .for_each(|table| garbage.push_slot(table));
+        self.flushed_bytes = self.flushed.iter().map(|database| database.keys.bytes()).sum();
     }
 
     /// Shows another core's table in the selected database, for reading only.
@@ -310,7 +322,7 @@ mod tests {
         databases.flush_selected();
         assert_eq!(databases.in_use(), [0]);
         assert!(databases.by_id(0, id).unwrap().get(Slot::ZERO, b"0").is_some());
-        databases.take_flushed(&mut LazyFreeQueue::new());
+        databases.take_flushed(&mut LazyFreeQueue::new(), |_| false);
         assert!(databases.by_id(0, id).is_none());
     }
 }

@@ -141,6 +141,23 @@ fn no_keys_are_evicted_for_a_snapshot_that_is_sent_slowly() {
 }
 
 #[test]
+fn no_keys_are_evicted_for_databases_that_were_flushed_during_a_snapshot() {
+    let server = Server::start(2, &["--rdb-key-save-delay", "1000000"]);
+    let mut client = server.client();
+    expect(&mut client, &format!("{SMALL_CACHE};SELECT 1"), "+OK");
+    write_values(&mut client, "a");
+    expect(&mut client, "BGSAVE", "+Background");
+    for letter in ["b", "c", "d"] {
+        expect(&mut client, "FLUSHDB SYNC", "+OK");
+        write_values(&mut client, letter);
+        expect(&mut client, "DBSIZE", ":1400");
+    }
+    let kept = client.info_number::<u64>("mem_not_counted_for_evict");
+    assert!(kept < client.info_number("maxmemory"), "only the first contents are kept, and not {kept} bytes");
+    assert_eq!(client.info("rdb_bgsave_in_progress"), "1");
+}
+
+#[test]
 fn no_keys_are_evicted_for_a_snapshot_that_is_being_received() {
     let (master, replica) = (Server::start(2, &["--rdbcompression", "no"]), Server::start(2, &[]));
     let mut client = replica.client();

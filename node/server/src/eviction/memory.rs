@@ -114,7 +114,7 @@ impl Core {
         self.replication.excess_backlog(self.env.config().replication.repl_backlog_size)
             + self.replication.staged_bytes()
             // Like the pages that a forked child keeps.
-            + self.data.snapshots().buffered_bytes() as u64
+            + (self.data.snapshots().buffered_bytes() + self.data.keys().flushed_bytes()) as u64
             + self.aof.buffered()
             + self.migration.duplicated_bytes()
             + self.mesh.memory()

@@ -289,7 +289,7 @@ impl Data {
 
     /// Adds a snapshot that begins now.
     pub fn begin_snapshot(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
-        self.snapshots.begin(snapshot, on_flush)
+        self.snapshots.begin(&self.keys, snapshot, on_flush)
     }
 
     /// A snapshot and the keys, to produce its next bytes; `None` if it is cancelled or has ended.
@@ -307,9 +307,7 @@ impl Data {
 
     /// Frees the keys of flushed databases, unless a snapshot may still read them.
     pub fn free_flushed(&mut self) {
-        if !self.snapshots.is_active() {
-            self.keys.take_flushed(&mut self.garbage);
-        }
+        self.keys.take_flushed(&mut self.garbage, |id| self.snapshots.reads(id));
     }
 
     /// Saves the old values of the keys that a data command is about to change. Call this before the command runs, if

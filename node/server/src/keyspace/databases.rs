@@ -96,6 +96,6 @@ impl Data {
         self.snapshots.before_flush(&self.keys);
         self.drop_indexes();
         self.keys.flush_all();
-        self.keys.take_flushed(&mut self.garbage);
+        self.keys.take_flushed(&mut self.garbage, |_| false);
     }
 }

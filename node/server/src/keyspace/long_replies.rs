@@ -78,6 +78,11 @@ impl LongReplies {
         self.0.is_empty()
     }
 
+    /// Whether any is about a key of this keyspace.
+    pub fn reads(&self, id: KeyspaceId) -> bool {
+        self.0.iter().any(|(_, open)| open.keyspace == id)
+    }
+
     pub fn has_room(&self) -> bool {
         self.0.len() < probe::limit(OPEN_MAX, 2)
     }

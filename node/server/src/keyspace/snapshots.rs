@@ -15,7 +15,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use rdb::SnapshotOps;
-use store::{Databases, EntryRef, LazyFreeQueue, SlotSet};
+use store::{Databases, EntryRef, KeyspaceId, LazyFreeQueue, SlotSet};
 
 use crate::keyspace::long_replies::LongReplies;
 
@@ -67,6 +67,8 @@ struct Active {
     id: SnapshotId,
     snapshot: Box<dyn SnapshotOps>,
     on_flush: OnFlush,
+    /// The last keyspace that existed when it began.
+    last_keyspace: KeyspaceId,
     cancelled: bool,
     /// A flush, or the removal of a slot, has taken keys that it had not written.
     omits_keys: bool,
@@ -85,13 +87,19 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Adds a snapshot that begins now.
-    pub fn begin(&mut self, snapshot: Box<dyn SnapshotOps>, on_flush: OnFlush) -> SnapshotId {
+    pub fn begin(
+        &mut self,
+        keys: &Databases,
+        snapshot: Box<dyn SnapshotOps>,
+        on_flush: OnFlush,
+    ) -> SnapshotId {
         self.last_id += 1;
         let id = SnapshotId(self.last_id);
         self.active.push(Active {
             id,
             snapshot,
             on_flush,
+            last_keyspace: keys.last_id(),
             cancelled: false,
             omits_keys: false,
             is_flushed: false,
@@ -114,6 +122,11 @@ impl Snapshots {
     #[inline]
     pub fn is_active(&self) -> bool {
         !self.active.is_empty() || !self.replies.is_empty()
+    }
+
+    /// Whether any may still read this keyspace.
+    pub fn reads(&self, id: KeyspaceId) -> bool {
+        self.active.iter().any(|active| id <= active.last_keyspace) || self.replies.reads(id)
     }
 
     /// Call this before anything but a data command changes, creates or removes `key`.
