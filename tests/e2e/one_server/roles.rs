@@ -378,6 +378,19 @@ fn a_request_does_not_depend_on_the_role_of_the_core_of_its_client() {
 }
 
 #[test]
+fn a_caching_client_on_a_replica_core_hears_of_a_flush_of_the_masters() {
+    let source = masters(2);
+    let mixed = replicas(&source, 2, &[0, 1]);
+    expect(&mut mixed.core(1), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    let (mut reader, mut writer) = (mixed.client_on(0), mixed.client_on(1));
+    wait_until("core 1 is a master", || reader.line("SET a old") == Value::ok());
+    expect(&mut reader, "HELLO 3;CLIENT TRACKING ON;GET a", "old");
+    let script = "redis.call('SET', KEYS[1] .. 'x', 1) return redis.call('FLUSHALL')";
+    expect(&mut writer, &format!("EVAL \"{script}\" 1 {{a}}"), "+OK");
+    assert_eq!(next(&mut reader), ">[invalidate, null]");
+}
+
+#[test]
 fn a_shard_message_reaches_the_ingress_of_the_master_and_of_its_replicas_once() {
     let source = masters(2);
     let copy = replicas(&source, 3, &[1, 1]);

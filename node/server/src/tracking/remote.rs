@@ -62,8 +62,9 @@ pub fn release_invalidations(core: &mut Core) {
 pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
     let is_broadcasting = core.tracking.of(session.index).is_some_and(TrackingMode::is_broadcasting);
     match kind {
-        // The clients were told at the flush, after their last reply.
-        InvalidationKind::CommonFlush if !core.tracking.flushed_before_replies => {}
+        // The clients were told at the flush, after their last reply. A replica takes no part in it.
+        InvalidationKind::CommonFlush
+            if !core.tracking.flushed_before_replies && core.cluster.myself().is_master() => {}
         InvalidationKind::Flush | InvalidationKind::CommonFlush => {
             for client in core.tracking.of_ingress() {
                 send_invalidation(core, core.clients.session_at(client), &Invalidation::All);
