@@ -35,3 +35,19 @@ fn a_script_in_a_pipeline_is_answered_before_its_own_write_invalidates_its_read(
         assert_eq!([(); 3].map(|()| next(&mut client)), ["old", old, ">[invalidate, *[b]]"]);
     }
 }
+
+/// It outlasts a `busy-reply-threshold` of 1 ms.
+const SLOW: &str = "for i = 1, 1000000 do end";
+
+#[test]
+fn an_invalidation_follows_the_reply_of_a_suspended_script() {
+    let server = Server::start(2, &["--busy-reply-threshold", "1"]);
+    let script =
+        format!("local old = redis.call('GET', KEYS[1]) redis.call('DEL', KEYS[1]) {SLOW} return old");
+    for key in ["a", "b"] {
+        let mut client = caching_client(&server);
+        send(&mut client, &format!("EVAL \"{script}\" 1 {key}"));
+        while next(&mut client) != "old" {}
+        assert!(next(&mut client).starts_with(">[invalidate"));
+    }
+}

@@ -102,6 +102,8 @@ pub enum InvalidationKind {
     Flush = 3,
     /// The same, and the receiver has deleted its own keys at that moment.
     CommonFlush = 4,
+    /// Earlier invalidations for this client may have overtaken its reply.
+    All = 5,
 }
 
 /// Flag in a request's second byte: the reply uses RESP3.
@@ -346,7 +348,8 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
         1 => InvalidationKind::Own,
         2 => InvalidationKind::Broadcast,
         3 => InvalidationKind::Flush,
-        _ => InvalidationKind::CommonFlush,
+        4 => InvalidationKind::CommonFlush,
+        _ => InvalidationKind::All,
     };
     let mut keys = Vec::new();
     while !bytes.is_empty() {

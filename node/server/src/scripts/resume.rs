@@ -11,13 +11,13 @@ use crate::client::pause::MAY_WRITE;
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::exec::multi::resume_transaction;
-use crate::replication;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
 use crate::scripts::{
     Caller, Demotion, RemainingExec, RunningScript, ScriptKind, SuspendedScript, count_script,
     end_reservation,
 };
+use crate::{replication, tracking};
 
 /// Time slice of a suspended script per event loop iteration.
 const SLICE: Duration = Duration::from_millis(1);
@@ -143,5 +143,9 @@ fn complete_request(
     };
     if let Some(whole) = whole {
         core.send_blocked_reply(caller.context, &whole, true);
+        // The invalidations for its own writes have left while it was suspended, and the reply may have older values.
+        if caller.context.tracks {
+            tracking::invalidate_cache_of(core, caller.context.session);
+        }
     }
 }

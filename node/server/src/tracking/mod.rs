@@ -33,8 +33,8 @@ pub use invalidate::{
     limit_tracking, remember_read, stop_tracking,
 };
 pub use remote::{
-    add_remote_broadcast, end_remote_broadcast, hold_invalidations, on_invalidation, on_redirected,
-    release_invalidations,
+    add_remote_broadcast, end_remote_broadcast, hold_invalidations, invalidate_cache_of, on_invalidation,
+    on_redirected, release_invalidations,
 };
 use resp::Reply;
 

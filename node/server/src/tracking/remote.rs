@@ -58,6 +58,14 @@ pub fn release_invalidations(core: &mut Core) {
     }
 }
 
+/// Tells a client of any core to drop its whole cache.
+pub fn invalidate_cache_of(core: &mut Core, session: SessionId) {
+    match session.core == core.env.index() {
+        true => on_invalidation(core, session, InvalidationKind::All, &[]),
+        false => invalidate_remote(core, session, &[], InvalidationKind::All),
+    }
+}
+
 /// Another core reports that keys have changed.
 pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKind, keys: &[Bytes]) {
     let is_broadcasting = core.tracking.of(session.index).is_some_and(TrackingMode::is_broadcasting);
@@ -71,6 +79,7 @@ pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKi
             }
         }
         _ if !core.clients.is_current(session) => {}
+        InvalidationKind::All => send_invalidation(core, session, &Invalidation::All),
         InvalidationKind::Broadcast if !is_broadcasting => {}
         InvalidationKind::Broadcast => send_invalidation(core, session, &Invalidation::Keys(keys)),
         _ => invalidate_reader(core, session, keys, kind == InvalidationKind::Own),
