@@ -51,3 +51,16 @@ fn an_invalidation_follows_the_reply_of_a_suspended_script() {
         assert!(next(&mut client).starts_with(">[invalidate"));
     }
 }
+
+#[test]
+fn tracking_can_begin_behind_a_suspended_script_of_a_transaction() {
+    let server = Server::start(2, &["--busy-reply-threshold", "1"]);
+    let mut client = server.client();
+    expect(
+        &mut client,
+        &format!("HELLO 3;MULTI;EVAL \"{SLOW}\" 0;CLIENT TRACKING ON;GET a;EXEC"),
+        "*[null, +OK",
+    );
+    expect(&mut server.client(), "SET a new", "+OK");
+    assert_eq!(next(&mut client), ">[invalidate, *[a]]");
+}
