@@ -122,7 +122,7 @@ pub(super) fn submit(core: &mut Core) {
     let mut batch = mem::take(&mut outbox.batch);
     outbox.number += 1;
     if core.mesh.has_unsent_messages() {
-        // They may tell of a subscription that an earlier request of a pipeline has made.
+        // They may tell of a change that an earlier request of a pipeline has made, such as that of a directive.
         core.publish_journal();
         core.mesh.send_early();
     }
