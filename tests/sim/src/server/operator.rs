@@ -268,7 +268,10 @@ pub async fn flush(world: &'static World, step: Step, dice: &mut Dice) -> Option
     let books = &mut *world.books.borrow_mut();
     for (record, number) in books.records.iter().zip(writes) {
         let write = &mut books.writes[number];
-        let is_open = |view: &View| record.slots.iter().any(|slot| view.myself.open_slots.contains(slot));
+        // A node keeps the keys of a slot that it has offered to another, and takes it back if nobody claims it.
+        let is_open = |view: &View| {
+            record.slots.iter().any(|slot| view.myself.open_slots.contains(slot) || !view.knows_owner(*slot))
+        };
         match view.as_ref().map(|view| (record.slots.map(|slot| is_whole || view.owns(slot)), is_open(view)))
         {
             Some(([true, true], is_open)) if is_whole || !is_open => {

@@ -80,6 +80,10 @@ impl View {
     pub fn owns(&self, slot: u16) -> bool {
         contains(&self.myself.slots, slot)
     }
+
+    pub fn knows_owner(&self, slot: u16) -> bool {
+        self.owns(slot) || self.others.iter().any(|other| contains(&other.slots, slot))
+    }
 }
 
 /// The views of all cores that answer, in the cluster of a machine.
