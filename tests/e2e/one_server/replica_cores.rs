@@ -18,10 +18,9 @@ fn pair(appendfsync: &str) -> (Process, Client, Server) {
 #[test]
 fn a_busy_core_does_not_delay_the_writes_of_the_others() {
     let (_master, mut writer, replica) = pair("always");
-    let (mut busy, mut listener) = (replica.core(2), replica.client_on(0));
+    let mut listener = replica.client_on(0);
     expect(&mut listener, "SSUBSCRIBE a", "*[");
-    send(&mut busy, "DEBUG LOG stalls;DEBUG SLEEP 1000");
-    wait_until("it stalls", || replica.process.log().contains("LOG: stalls"));
+    let _stalled = replica.stall(2, "1000");
     for write in ["SET a 1", "RENAME a b", "PUBLISH d x", "SPUBLISH a x", "MSET a 2 c 3"] {
         expect(&mut writer, &format!("{write};WAITAOF 0 1 20000"), "*[:0, :1]");
     }

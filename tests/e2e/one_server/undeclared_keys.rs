@@ -204,10 +204,9 @@ fn a_transaction_that_gives_up_beside_an_endless_script_writes_nothing() {
 #[test]
 fn a_page_of_sort_needs_only_the_cores_of_its_own_elements() {
     let server = Server::start(4, &[]);
-    let (mut client, mut busy) = (server.client_on(0), server.core(2));
+    let mut client = server.client_on(0);
     expect(&mut client, "MSET a 1 c 3;RPUSH {b}l d a c {d} {d};ZADD {b}z 1 d 2 a 3 c 4 {d} 5 {d}x", ":5");
-    send(&mut busy, "DEBUG LOG stalls;DEBUG SLEEP 1000");
-    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+    let _stalled = server.stall(2, "1000");
     for key in ["{b}l", "{b}z"] {
         expect(&mut client, &format!("SORT {key} BY nosort LIMIT 1 2 GET *"), "*[1, 3]");
         expect(&mut client, &format!("SORT {key} GET * GET # LIMIT 2 2 DESC BY nosort"), "*[3, c, 1, a]");

@@ -207,7 +207,7 @@ fn run_on_cluster(
         && let Ok((slot, SetSlot::Migrating(_) | SetSlot::Stable)) =
             core.cluster.read_set_slot(&words[1..], false)
     {
-        writes::doubt_missing_keys(core, slot);
+        writes::invalidate_missing_keys(core, slot);
     }
     core.cluster.command(words, &CoreKeys(core.data.keys()), client, core.env.bus_now())
 }

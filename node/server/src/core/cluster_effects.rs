@@ -156,7 +156,7 @@ impl Core {
                 pubsub::slots_released(self, &slots);
                 // A client of a core's own port gets a redirection instead.
                 if self.env.process().has_ingress() {
-                    writes::doubt_released_keys(self, &slots);
+                    writes::invalidate_released_keys(self, &slots);
                 }
             }
             Effect::SlotsMoved { from, to, slots } => migration::slots_moved(self, from, to, &slots),

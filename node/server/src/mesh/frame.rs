@@ -101,7 +101,7 @@ pub enum InvalidationKind {
     /// All keys of the sender were deleted. That concerns all clients of the receiver.
     Flush = 3,
     /// The same, and the receiver has deleted its own keys at that moment.
-    CommonFlush = 4,
+    ProcessFlush = 4,
     /// Earlier invalidations for this client may have overtaken its reply.
     All = 5,
 }
@@ -348,7 +348,7 @@ pub fn read_reply<'a>(rest: &mut &'a [u8]) -> (u32, u32, Answer<'a>) {
         1 => InvalidationKind::Own,
         2 => InvalidationKind::Broadcast,
         3 => InvalidationKind::Flush,
-        4 => InvalidationKind::CommonFlush,
+        4 => InvalidationKind::ProcessFlush,
         _ => InvalidationKind::All,
     };
     let mut keys = Vec::new();

@@ -71,9 +71,9 @@ pub fn on_invalidation(core: &mut Core, session: SessionId, kind: InvalidationKi
     let is_broadcasting = core.tracking.of(session.index).is_some_and(TrackingMode::is_broadcasting);
     match kind {
         // The clients were told at the flush, after their last reply. A replica takes no part in it.
-        InvalidationKind::CommonFlush
+        InvalidationKind::ProcessFlush
             if !core.tracking.flushed_before_replies && core.cluster.myself().is_master() => {}
-        InvalidationKind::Flush | InvalidationKind::CommonFlush => {
+        InvalidationKind::Flush | InvalidationKind::ProcessFlush => {
             for client in core.tracking.of_ingress() {
                 send_invalidation(core, core.clients.session_at(client), &Invalidation::All);
             }
@@ -125,7 +125,7 @@ pub(super) fn request_broadcasts(core: &mut Core, session: SessionId, settings: 
 pub(super) fn invalidate_all_remote(core: &mut Core) {
     if core.env.process().has_ingress() {
         let is_common = core.coordinator.in_transaction();
-        let kind = if is_common { InvalidationKind::CommonFlush } else { InvalidationKind::Flush };
+        let kind = if is_common { InvalidationKind::ProcessFlush } else { InvalidationKind::Flush };
         core.tracking.flushed_before_replies = core
             .clients
             .iter()

@@ -16,4 +16,4 @@ pub use databases::{
     change_databases, flush_all, in_database, prepare_other_database, with_expired_keys, with_expiry_for,
 };
 pub use deletion::{delete_migrated, delete_slots, delete_unowned_keys, evict_key, key_exists, remove_slots};
-pub use observers::{doubt_missing_keys, doubt_released_keys, end_watches, watch_key};
+pub use observers::{end_watches, invalidate_missing_keys, invalidate_released_keys, watch_key};

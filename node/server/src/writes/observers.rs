@@ -74,13 +74,13 @@ pub fn watch_key(core: &mut Core, session: SessionId, db: DbIndex, slot: Slot, k
 }
 
 /// Counts the keys of `slot` that are missing here as changed, because their writes may go to another core.
-pub fn doubt_missing_keys(core: &mut Core, slot: Slot) {
+pub fn invalidate_missing_keys(core: &mut Core, slot: Slot) {
     core.watch.missing_written(core.data.keys(), slot);
     tracking::invalidate_reads_in(core, slot);
 }
 
 /// The same for all keys of `slots`, which this core no longer has.
-pub fn doubt_released_keys(core: &mut Core, slots: &[Slot]) {
+pub fn invalidate_released_keys(core: &mut Core, slots: &[Slot]) {
     core.watch.slots_written(&slots.iter().copied().collect());
     slots.iter().for_each(|slot| tracking::invalidate_reads_in(core, *slot));
 }
