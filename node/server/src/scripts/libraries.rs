@@ -102,8 +102,12 @@ impl Scripting {
     pub(super) fn take_repetition(&mut self, change: LibraryChange<'_>) -> bool {
         let is_done = match change {
             LibraryChange::Load(codes, policy) => {
-                policy == RestorePolicy::Append
-                    && codes.iter().all(|code| self.running_codes().any(|it| it == code))
+                let runs = |code: &Vec<u8>| {
+                    let library =
+                        Engine::library_name(code).ok().and_then(|name| self.engine.library(name.as_bytes()));
+                    library.is_some_and(|library| library.code == code)
+                };
+                policy == RestorePolicy::Append && codes.iter().all(runs)
             }
             LibraryChange::Delete(name) => self.engine.library(name).is_none(),
         };
@@ -121,9 +125,9 @@ impl Scripting {
                 if scope.runs {
                     self.engine.delete_library(name);
                 }
-                self.libraries
-                    .stored
-                    .retain(|other, _| scope.stores_at.is_none() || other.as_bytes() != name);
+                if let Some(name) = str::from_utf8(name).ok().filter(|_| scope.stores_at.is_some()) {
+                    self.libraries.stored.remove(name);
+                }
                 return Ok(());
             }
         };
@@ -139,7 +143,9 @@ impl Scripting {
             _ => self.engine.add_libraries(libraries, policy == RestorePolicy::Replace)?,
         }
         if let Some(ms) = scope.stores_at {
-            self.libraries.stored.retain(|_, _| policy != RestorePolicy::Flush);
+            if policy == RestorePolicy::Flush {
+                self.libraries.stored.clear();
+            }
             self.libraries.stored.extend(loaded.into_iter().map(|(name, code)| (name, (code, ms))));
         }
         Ok(())
@@ -155,8 +161,8 @@ impl Scripting {
                 new.extend(self.run_library(code).map_err(|why| failures.push(why)));
             }
         }
-        let is_gone =
-            |name: &String| !wanted.contains_key(name) || new.iter().any(|library| library.name == *name);
+        let replaced = BTreeSet::from_iter(new.iter().map(|library| &library.name));
+        let is_gone = |name: &String| !wanted.contains_key(name) || replaced.contains(name);
         let gone =
             Vec::from_iter(self.engine.libraries().map(|library| library.name.clone()).filter(is_gone));
         gone.iter().for_each(|name| _ = self.engine.delete_library(name.as_bytes()));
@@ -181,19 +187,11 @@ impl Scripting {
     }
 
     fn run_libraries(&mut self, codes: &[Vec<u8>]) -> Result<Vec<Library>, String> {
-        let mut libraries: Vec<Library> = Vec::with_capacity(codes.len());
-        for code in codes {
-            let loaded = self.run_library(code).and_then(|library| {
-                let clash = libraries.iter().find_map(|other| name_conflict(other, &library));
-                clash.map_or(Ok(library), Err)
-            });
-            match loaded {
-                Ok(library) => libraries.push(library),
-                Err(why) => {
-                    self.engine.drop_libraries(libraries);
-                    return Err(why);
-                }
-            }
+        let mut libraries = Vec::with_capacity(codes.len());
+        let ran = codes.iter().try_for_each(|code| self.run_library(code).map(|one| libraries.push(one)));
+        if let Some(why) = ran.err().or_else(|| name_conflict(&libraries)) {
+            self.engine.drop_libraries(libraries);
+            return Err(why);
         }
         Ok(libraries)
     }
@@ -212,13 +210,14 @@ impl Scripting {
     }
 }
 
-/// Describes the conflict between two libraries: the same name, or a function with the same name.
-fn name_conflict(one: &Library, other: &Library) -> Option<String> {
-    if one.name == other.name {
-        return Some(format!("Library '{}' already exists", one.name));
-    }
-    let mut names = one.functions.iter().map(|function| &function.name);
-    let both =
-        names.find(|name| other.functions.iter().any(|function| function.name.eq_ignore_ascii_case(name)));
-    both.map(|name| format!("Function {name} already exists"))
+/// Describes the first name that two of these libraries, or two of their functions, have in common.
+fn name_conflict(libraries: &[Library]) -> Option<String> {
+    let (mut names, mut functions) = (BTreeSet::new(), BTreeSet::new());
+    libraries.iter().find_map(|library| {
+        if !names.insert(&library.name) {
+            return Some(format!("Library '{}' already exists", library.name));
+        }
+        let twin = library.functions.iter().find(|one| !functions.insert(one.name.to_ascii_lowercase()));
+        twin.map(|function| format!("Function {} already exists", function.name))
+    })
 }
