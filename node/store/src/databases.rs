@@ -12,6 +12,9 @@ use base::Slot;
 
 use crate::{EntryRef, Keyspace, LazyFreeQueue, SlotSet, SlotTable};
 
+/// The further keys of a flushed slot count as much as the average of these.
+const MEASURED_KEYS_MAX: usize = 1024;
+
 /// The number of a database, as SELECT takes it.
 pub type DbIndex = u16;
 
@@ -25,6 +28,21 @@ struct Database {
     keys: Keyspace,
 }
 
+/// A flushed database that snapshots may still read.
+struct Flushed {
+    database: Database,
+    /// Its memory, without the tables and the collections of the `unmeasured` slots.
+    bytes: usize,
+    unmeasured: Vec<Slot>,
+}
+
+impl Flushed {
+    fn new(database: Database) -> Flushed {
+        let (bytes, unmeasured) = (database.keys.bytes(), database.keys.slots_with_keys().collect());
+        Flushed { database, bytes, unmeasured }
+    }
+}
+
 /// All keys of one core.
 #[derive(Default)]
 pub struct Databases {
@@ -32,9 +50,7 @@ pub struct Databases {
     selected_index: DbIndex,
     /// The keyspaces by number. The element of the selected database is empty.
     others: Vec<Option<Box<Database>>>,
-    /// Flushed keyspaces that snapshots still read.
-    flushed: Vec<Database>,
-    flushed_bytes: usize,
+    flushed: Vec<Flushed>,
     last_id: u64,
     /// The slots that show another core's table, each with the local table that it replaced.
     displaced: BTreeMap<Slot, SlotTable>,
@@ -204,7 +220,8 @@ impl Databases {
     /// The keyspace with this ID, which was database `db` once. If it no longer exists, it was empty.
     pub fn by_id(&self, db: DbIndex, id: KeyspaceId) -> Option<&Keyspace> {
         let former = self.others.get(usize::from(db)).and_then(Option::as_deref);
-        let likely = iter::once(&self.selected).chain(former).chain(&self.flushed);
+        let likely =
+            iter::once(&self.selected).chain(former).chain(self.flushed.iter().map(|one| &one.database));
         let mut all = likely.chain(self.others.iter().filter_map(Option::as_deref));
         all.find(|database| database.id == id).map(|database| &database.keys)
     }
@@ -225,28 +242,42 @@ impl Databases {
     pub fn flush_selected(&mut self) {
         if !self.holds_nothing() {
             let empty = self.empty_database();
-            self.flushed.push(mem::replace(&mut self.selected, *empty));
+            self.flushed.push(Flushed::new(mem::replace(&mut self.selected, *empty)));
         }
     }
 
     /// Empties all databases; see [`Databases::flush_selected`].
     pub fn flush_all(&mut self) {
         self.flush_selected();
-        self.flushed.extend(self.others.drain(..).flatten().map(|database| *database));
+        self.flushed.extend(self.others.drain(..).flatten().map(|database| Flushed::new(*database)));
     }
 
-    /// The [bytes](Keyspace::bytes) of the databases that [`Databases::take_flushed`] has left.
+    /// The memory of flushed databases, as far as it is [measured](Databases::measure_flushed).
+    #[inline]
     pub fn flushed_bytes(&self) -> usize {
-        self.flushed_bytes
+        self.flushed.iter().map(|one| one.bytes).sum()
+    }
+
+    /// Whether [`Databases::measure_flushed`] has work left.
+    pub fn has_unmeasured(&self) -> bool {
+        self.flushed.iter().any(|one| !one.unmeasured.is_empty())
+    }
+
+    /// Measures one slot of a flushed database. The size of collections is not counted as they change.
+    pub fn measure_flushed(&mut self) {
+        if let Some((slot, one)) = self.flushed.iter_mut().find_map(|one| Some((one.unmeasured.pop()?, one)))
+        {
+            let table = one.database.keys.slot(slot);
+            one.bytes += table.memory_usage(MEASURED_KEYS_MAX, &mut 0).saturating_sub(table.bytes());
+        }
     }
 
     /// Moves the keys of flushed databases to `garbage`, except for one that `is_read` still.
     pub fn take_flushed(&mut self, garbage: &mut LazyFreeQueue, is_read: impl Fn(KeyspaceId) -> bool) {
         self.flushed
-            .extract_if(.., |database| !is_read(database.id))
-            .flat_map(|database| database.keys.into_tables())
+            .extract_if(.., |one| !is_read(one.database.id))
+            .flat_map(|one| one.database.keys.into_tables())
             .for_each(|table| garbage.push_slot(table));
-        self.flushed_bytes = self.flushed.iter().map(|database| database.keys.bytes()).sum();
     }
 
     /// Shows another core's table in the selected database, for reading only.

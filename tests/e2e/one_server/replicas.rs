@@ -145,7 +145,7 @@ fn no_keys_are_evicted_for_databases_that_were_flushed_during_a_snapshot() {
     let server = Server::start(2, &["--rdb-key-save-delay", "1000000"]);
     let mut client = server.client();
     expect(&mut client, &format!("{SMALL_CACHE};SELECT 1"), "+OK");
-    write_values(&mut client, "a");
+    (0..1400).for_each(|number| expect(&mut client, &format!("RPUSH {number} {}", "a".repeat(10_000)), ":1"));
     expect(&mut client, "BGSAVE", "+Background");
     for letter in ["b", "c", "d"] {
         expect(&mut client, "FLUSHDB SYNC", "+OK");

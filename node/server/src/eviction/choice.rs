@@ -34,9 +34,9 @@ pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {
     let count = |of: fn(&Keyspace) -> usize| {
         if is_loading || must_not_evict(core) { 0 } else { core.data.keys().sum(of) as u64 }
     };
-    let score = match core.data.garbage().is_empty() {
-        true => core.eviction.pool.best_score().unwrap_or(Offer::UNKNOWN),
-        false => Offer::GARBAGE,
+    let score = match core.data.has_garbage() {
+        true => Offer::GARBAGE,
+        false => core.eviction.pool.best_score().unwrap_or(Offer::UNKNOWN),
     };
     let offer = Offer { score, keys: count(Keyspace::len), expiring: count(Keyspace::expires_len) };
     core.shared.memory.set_offer(core.env.index(), offer);

@@ -179,9 +179,9 @@ fn pay_debt(core: &mut Core, may_evict: bool, must_stop: &mut impl FnMut() -> bo
     let mut paid = debt;
     while before - counted_memory(core) < debt {
         let mut steps = 1;
-        if !core.data.garbage().is_empty() {
+        if core.data.has_garbage() {
             probe::mark(Mark::EvictionFreesGarbage);
-            core.data.garbage_mut().free_some(FREE_STEP);
+            core.data.free_garbage(FREE_STEP);
         } else if shrink_indexes(core) {
             // A document with many words takes as long as a batch of keys.
             steps = BATCH;

@@ -27,10 +27,21 @@ impl Data {
     /// Frees removed entries for about `limit`. Returns whether nothing is left.
     pub fn free_slice(&mut self, limit: Duration) -> bool {
         let start = Instant::now();
-        while !self.garbage.is_empty() && start.elapsed() < limit {
-            self.garbage.free_some(FREE_STEP);
+        while self.has_garbage() && start.elapsed() < limit {
+            self.free_garbage(FREE_STEP);
         }
-        self.garbage.is_empty()
+        !self.has_garbage()
+    }
+
+    /// Whether removed keys still count for `maxmemory`.
+    pub fn has_garbage(&self) -> bool {
+        !self.garbage.is_empty() || self.keys.has_unmeasured()
+    }
+
+    /// Frees so many `steps` of them. Those that a snapshot keeps are measured instead, and then count no longer.
+    pub fn free_garbage(&mut self, steps: usize) {
+        self.garbage.free_some(steps);
+        self.keys.measure_flushed();
     }
 
     /// Whether active expiry is on, and may find something.
