@@ -87,3 +87,15 @@ fn a_message_counts_as_one_request() {
         assert_eq!(counts.iter().sum::<u32>(), count, "{line}: {counts:?}");
     }
 }
+
+#[test]
+fn the_notification_of_an_acknowledged_write_comes_before_the_end_of_the_subscription() {
+    let server = Server::start(2, &["--appendonly", "yes", "--notify-keyspace-events", "K$"]);
+    let (mut writer, mut listener, mut slow) = (server.client_on(0), server.client_on(1), server.core(1));
+    expect(&mut listener, "SUBSCRIBE __keyspace@0__:b", "*[subscribe");
+    // It stalls after it has looked for messages.
+    send(&mut slow, "DEBUG AOF-FLUSH-SLEEP 1000000;SET a 1;DEBUG LOG stalls");
+    wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
+    expect(&mut writer, "SET b 1", "+OK");
+    expect(&mut listener, "UNSUBSCRIBE", "*[message");
+}

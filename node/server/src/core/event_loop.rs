@@ -115,9 +115,9 @@ impl EventLoop {
         group::keep_up(core);
         core.run_postponed();
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
-        let (has_events, has_pieces) = self.handle_completions(core);
+        let (has_events, had_messages) = self.handle_completions(core);
         sockets::continue_handshakes(core);
-        let has_messages = core.handle_messages() || has_pieces;
+        let has_messages = core.handle_messages() || had_messages;
         if has_messages {
             core.scheduler.sibling_message();
         }
@@ -198,17 +198,16 @@ impl EventLoop {
         }
     }
 
-    /// Handles what the ring has completed. Returns whether that was more than wake-ups, and whether pieces have run.
+    /// Handles what the ring has completed. Returns whether that was more than wake-ups, and whether messages came first.
     fn handle_completions(&mut self, core: &mut Core) -> (bool, bool) {
         let (ring, completions) = (&mut self.ring, &mut self.completions);
         completions.clear();
         completions.extend(iter::from_fn(|| ring.next_completion()));
         sockets::end_sends(core, ring, completions);
-        // These requests may have been sent by clients that know of a transaction from its other cores.
-        let has_pieces = core.mesh.gates().has_pieces();
-        if has_pieces {
-            core.handle_messages();
-        }
+        // These requests may have been sent by clients that know of a transaction from its other cores, or of a write
+        // whose notification is due to them.
+        let is_behind = core.mesh.gates().has_pieces() || core.pubsub.clients() > 0;
+        let has_messages = is_behind && core.handle_messages();
         core.serve_blocked();
         for batch in completions.chunks(prefetch::REQUESTS) {
             core.attend_to_coordinator(Core::handle_messages);
@@ -235,7 +234,7 @@ impl EventLoop {
         }
         (
             completions.iter().any(|completion| !matches!(completion.token.op, Op::Wake | Op::WakeSent)),
-            has_pieces,
+            has_messages,
         )
     }
 
