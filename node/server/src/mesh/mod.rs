@@ -63,7 +63,7 @@ fn cores_in(bits: CoreBits, cores: usize) -> impl Iterator<Item = usize> {
         .flat_map(move |rest| (rest.trailing_zeros() as usize..cores).step_by(64))
 }
 
-/// Writes wait while the notices that have no room in the queues, or the messages posted to a core, take more bytes than this.
+/// The bytes of notices that a queue has room for. Writes wait while more than that is left over, or posted to a core.
 const NOTICES_MAX: usize = 1 << 20;
 
 /// Initial capacity of a frame buffer, in bytes. It should rarely have to grow.
@@ -112,7 +112,7 @@ pub struct Mesh<M> {
     /// Empty buffers for reuse.
     spare: Vec<Vec<u8>>,
     unsent: Unsent,
-    /// A core to which this one has posted messages, and that is behind with them.
+    /// Of the cores to which this one has posted messages, the one that is furthest behind with them.
     crowded: Option<u16>,
     /// The last result of [`Mesh::is_congested`].
     was_congested: bool,
@@ -378,8 +378,9 @@ impl<M: Payload> Mesh<M> {
 
     /// Queues pieces of [posted](gates::Piece::is_posted) messages.
     pub fn post(&mut self, pieces: &mut Pieces) {
-        let crowded = pieces.pieces.iter().map(|piece| piece.core).find(|core| self.is_crowded(*core));
-        self.crowded = crowded.or(self.crowded);
+        let cores = pieces.pieces.iter().map(|piece| piece.core).chain(self.crowded);
+        self.crowded =
+            cores.max_by_key(|core| self.gates.posted_for(*core)).filter(|core| self.is_crowded(*core));
         self.queue_pieces(pieces, || Some(0)).expect("no gate refuses them");
     }
 

@@ -7,10 +7,10 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use runtime::allocator;
 
-use crate::mesh::Payload;
 use crate::mesh::queue::{Receiver, Sender};
 use crate::mesh::sized_message::SizedMessage;
 use crate::mesh::waker::{CoreBits, CoreWaker};
+use crate::mesh::{NOTICES_MAX, Payload};
 
 /// The longest sleep of a core that waits for a sibling to take its messages.
 pub(super) const RETRY_MAX: Duration = Duration::from_millis(2);
@@ -31,6 +31,8 @@ pub(super) struct PeerQueue<M> {
     pub(super) must_wake: bool,
     /// How often the queue has been found full since it last took a message.
     refusals: u8,
+    /// The bytes of the notices that it has taken since it was last found empty.
+    notices: usize,
 }
 
 /// The memory of some kinds of messages in backlogs, in bytes.
@@ -57,6 +59,7 @@ impl<M: Payload> PeerQueue<M> {
             backlog: VecDeque::new(),
             must_wake: false,
             refusals: 0,
+            notices: 0,
         }
     }
 
@@ -71,13 +74,17 @@ impl<M: Payload> PeerQueue<M> {
         if self.backlog.is_empty() {
             return;
         }
+        if self.notices > 0 && self.sender.is_empty() {
+            self.notices = 0;
+        }
         while let Some(message) = self.backlog.pop_front() {
             self.must_wake |= !message.peek().can_wait();
             let (bytes, of_notice, of_handover) =
                 (message.bytes(), message.notice_bytes(), message.handover_bytes());
-            match self.sender.push((message, pieces)) {
+            let (stamped, is_full) = ((message, pieces), of_notice > 0 && self.notices > NOTICES_MAX);
+            match if is_full { Err(stamped) } else { self.sender.push(stamped) } {
                 Ok(()) => {
-                    self.refusals = 0;
+                    (self.refusals, self.notices) = (0, self.notices + of_notice);
                     allocator::add_held_bytes(-bytes);
                     unsent.notices -= of_notice;
                     unsent.handovers -= of_handover;

@@ -53,9 +53,14 @@ impl<T> Sender<T> {
         Ok(())
     }
 
+    /// Whether the receiver has taken all values.
+    pub fn is_empty(&self) -> bool {
+        self.ring.slots() > self.capacity
+    }
+
     /// Makes a long queue short if it is empty. Returns whether it did: the memory is freed when the receiver next looks.
     pub fn shrink(&mut self) -> bool {
-        let shrinks = self.capacity > SHORT && self.ring.slots() > self.capacity;
+        let shrinks = self.capacity > SHORT && self.is_empty();
         if shrinks {
             self.resize(SHORT);
         }

@@ -38,14 +38,31 @@ fn every_message_of_many_cores_arrives_in_its_order() {
 #[test]
 fn a_sender_sleeps_while_its_queue_stays_full_and_not_once_it_has_room() {
     let [mut sender, mut receiver] = connect_cores(2).try_into().ok().unwrap();
+    let mut sent = 0;
     while !sender.is_congested() {
         let notice = Message::Monitored { line: Box::default(), here: true };
         sender.send(1, SizedMessage::with_size(notice, NOTICES_MAX as isize / 20));
         sender.flush(drop);
+        sent += 1;
     }
+    assert_eq!(sent, 40, "the queue has as many bytes as the backlog");
     assert_eq!(sender.longest_sleep(), Some(RETRY_MAX));
     while receiver.next().is_some() {}
     sender.flush(drop);
     assert_eq!(sender.longest_sleep(), Some(Duration::ZERO));
     assert!(!sender.is_congested() && sender.longest_sleep().is_none());
+}
+
+#[test]
+fn a_core_that_takes_its_posted_messages_does_not_hide_one_that_is_stalled() {
+    let [mut sender, mut alert, _stalled] = connect_cores::<Message>(3).try_into().ok().unwrap();
+    for _ in 0..2 {
+        let mut pieces = Pieces::default();
+        (1..3).for_each(|core| pieces.of(core, 0).frames = vec![0; NOTICES_MAX + 1]);
+        sender.post(&mut pieces);
+    }
+    while let Some(piece) = alert.gates.next_piece(2) {
+        alert.gates.finish(piece);
+    }
+    assert!(sender.is_congested());
 }
