@@ -99,3 +99,15 @@ fn the_notification_of_an_acknowledged_write_comes_before_the_end_of_the_subscri
     expect(&mut writer, "SET b 1", "+OK");
     expect(&mut listener, "UNSUBSCRIBE", "*[message");
 }
+
+#[test]
+fn a_monitor_sees_no_command_of_an_aborted_transaction() {
+    let server = Server::start(2, &[]);
+    let (mut client, mut monitor) = (server.client_on(0), server.client_on(0));
+    expect(&mut client, "WATCH a;SET a 1", "+OK");
+    expect(&mut monitor, "MONITOR", "+OK");
+    expect(&mut client, "MULTI;INCR a;EXEC", "null");
+    for command in ["MULTI", "EXEC"] {
+        assert!(next(&mut monitor).ends_with(command));
+    }
+}

@@ -16,6 +16,7 @@ use crate::ingress::queued::{is_message, is_sharded, may_fill};
 use crate::ingress::request::only_slot;
 use crate::mesh::frame::{self, Header, Kind};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
+use crate::process::CoreState;
 
 /// A request that is ready to be queued.
 pub(super) struct Plan {
@@ -53,7 +54,9 @@ impl Plan {
         let needs_tie = |slot| transaction.has_writes() && writer.is_some() && writer != owner_of(core, slot);
         let slot = only_slot(transaction).filter(|slot| !needs_tie(*slot));
         let owner = slot.and_then(|slot| owner_of(core, slot));
-        if watched.iter().any(|core| Some(*core) != owner) {
+        // Monitors are shown its commands at once, but it may be aborted.
+        let is_monitored = || core.env.process().any_core(CoreState::HasMonitors);
+        if watched.iter().any(|core| Some(*core) != owner || is_monitored()) {
             return None;
         }
         let kind = if watched.is_empty() { Kind::Queued } else { Kind::Watched };
