@@ -31,6 +31,6 @@ pub use manifest::{Entry, Format, Kind, Manifest, ManifestError};
 pub use marks::{Anchor, Mark, Relation, write_share};
 pub use reader::{BadFormat, Found, Reader};
 pub use recovery::{Member, Mismatch, Trust, recover};
-pub use scan::{End, Item, check, scan};
+pub use scan::{End, Item, check, checksum_at_cut, scan};
 pub use stream::{Digest, LastMark, NO_STREAM_MARK, StreamMark, StreamPoint};
 pub use write::{parse_timestamp, write_timestamp};

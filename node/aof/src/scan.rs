@@ -34,6 +34,8 @@ pub struct End {
     pub bad_checksum: Option<u64>,
     /// The file has announced a checksum, and ends before it.
     pub lacks_checksum: bool,
+    /// The offset after its last good checksum, or waiver of one.
+    pub summed: u64,
 }
 
 impl End {
@@ -115,6 +117,7 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
         is_corrupt: true,
         bad_checksum: Some(at),
         lacks_checksum,
+        summed,
     };
     unchecked.extend(bad_checksum.is_none().then_some((summed..range.end, is_corrupt)));
     for (range, is_corrupt) in unchecked {
@@ -123,7 +126,26 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
             return Ok(damage(range.start, range.start + offset));
         }
     }
-    Ok(bad_checksum.map_or(End { valid, is_corrupt, bad_checksum, lacks_checksum }, |at| damage(summed, at)))
+    let end = End { valid, is_corrupt, bad_checksum, lacks_checksum, summed };
+    Ok(bad_checksum.map_or(end, |at| damage(summed, at)))
+}
+
+/// The line to append to `file` when it is cut at `len`: the checksum for what is left of a write, which loses its own. It is
+/// empty for a file without checksums.
+///
+/// # Errors
+/// That of a read.
+pub fn checksum_at_cut(mut file: impl Read + Seek, len: u64) -> io::Result<Vec<u8>> {
+    const STEP: usize = 256 * 1024;
+    let (end, mut sum, mut line) = (check(&mut file, 0..len, STEP)?, Checksum::default(), Vec::new());
+    if end.summed > 0 && end.valid == len {
+        walk(&mut file, end.summed..len, STEP, |_, bytes, _| {
+            sum.add(bytes);
+            true
+        })?;
+        sum.write(|piece| line.extend(piece));
+    }
+    Ok(line)
 }
 
 fn part<F: Read + Seek>(mut file: F, range: &Range<u64>) -> io::Result<Take<F>> {
@@ -240,6 +262,19 @@ mod tests {
                 [&file[..end.valid as usize], &set(b"plain"), NO_CHECKSUM.as_bytes(), &file].concat();
             assert_eq!(end_of(&longer).valid, longer.len() as u64, "{cut}");
         }
+    }
+
+    #[test]
+    fn what_a_cut_leaves_of_a_write_gets_a_checksum_again() {
+        let file = in_series([set(b"1"), [set(b"2"), set(b"3")].concat()]).concat();
+        let len = summed(set(b"1")).len() + set(b"2").len();
+        let line = checksum_at_cut(io::Cursor::new(&file), len as u64).unwrap();
+        let mut cut = [&file[..len], &line, NO_CHECKSUM.as_bytes(), &file].concat();
+        assert_eq!(end_of(&cut).valid, cut.len() as u64);
+        cut[len - 3] ^= 1;
+        assert!(end_of(&cut).is_corrupt);
+        let foreign = [set(b"1"), set(b"2")].concat();
+        assert_eq!(checksum_at_cut(io::Cursor::new(foreign), set(b"1").len() as u64).unwrap(), b"");
     }
 
     #[test]

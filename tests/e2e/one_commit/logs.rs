@@ -130,6 +130,20 @@ fn a_flipped_bit_in_the_last_write_is_named_by_the_server_and_the_tool() {
 }
 
 #[test]
+fn a_flipped_bit_in_a_write_that_a_start_has_cut_is_named() {
+    let mut pair = Pair::with_aof("no");
+    pair.ask("SET c 0");
+    pair.core(0).lines(["SET c 1000.", "SET b lost"].map(String::from).into_iter());
+    pair.process.kill();
+    pair.cut_at(0, "lost");
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET c b"), "*[1000., null]");
+    assert!(pair.process.end());
+    fs::write(pair.log_path(0), pair.log(0).replace("1000.", "9000.")).unwrap();
+    assert_names(&pair.refusal(&[]), &["appendonly.aof.1.incr.aof", "checksum"]);
+}
+
+#[test]
 fn damage_to_a_base_file_of_commands_is_named() {
     let mut pair = Pair::start(&["--appendonly", "yes", "--aof-use-rdb-preamble", "no"]);
     pair.ask("MSET a 1000.00000000 b 2");

@@ -50,9 +50,9 @@ impl Change {
                 Ok(())
             }
             Change::Cut { path, length, .. } => replace(path, |mut new| {
-                File::open(path)
-                    .and_then(|old| io::copy(&mut old.take(*length), &mut new))
-                    .map(drop)
+                let old = File::open(path).map_err(failed(path))?;
+                io::copy(&mut (&old).take(*length), &mut new)
+                    .and_then(|_| new.write_all(&aof::checksum_at_cut(&old, *length)?))
                     .map_err(failed(path))
             }),
             Change::Salvage { path, .. } => replace(path, |new| salvage(path, new)),

@@ -1,7 +1,7 @@
 //! Cuts off the end of an AOF file, and keeps it in a file of its own.
 
 use std::fs::File;
-use std::io::{self, Seek, SeekFrom};
+use std::io::{self, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use base::probe::{self, Mark};
@@ -54,5 +54,7 @@ pub fn cut(path: &Path, offset: u64) -> Result<(), String> {
         "!!! Truncating the AOF {name} at offset {offset} !!! The {bytes} bytes after it are kept in {}",
         kept.display()
     );
-    file.set_len(offset).and_then(|()| file.sync_all()).map_err(failed)
+    let checksum = aof::checksum_at_cut(&mut file, offset).map_err(failed)?;
+    file.set_len(offset).and_then(|()| file.seek(SeekFrom::End(0))).map_err(failed)?;
+    file.write_all(&checksum).and_then(|()| file.sync_all()).map_err(failed)
 }
