@@ -263,6 +263,15 @@ fn what_is_no_log_ends_the_start() {
 }
 
 #[test]
+fn the_only_incremental_file_is_not_taken_for_history() {
+    let mut server = server(&["--appendonly", "yes"]);
+    server.kill();
+    let manifest = fs::read_to_string(server.aof_folder().join("appendonly.aof.manifest")).unwrap();
+    put_manifest(&server, &manifest.replace("type i", "type h"));
+    assert!(server.restart(&[]).is_err_and(|log| log.contains("from h to i")));
+}
+
+#[test]
 fn what_others_wrote_by_hand_loads() {
     let mut server = server(&["--appendonly", "yes"]);
     server.kill();

@@ -137,6 +137,9 @@ impl Manifest {
                 self.base = Some(entry);
             }
             Kind::History => self.history.push(entry),
+            Kind::Incremental if self.files().any(|file| file.name == entry.name) => {
+                return Err("Found duplicate file name");
+            }
             Kind::Incremental if entry.seq <= self.incremental_seq => {
                 return Err("Found a non-monotonic sequence number");
             }
@@ -360,6 +363,7 @@ mod tests {
         assert_eq!(error.line, Some((2, "file b seq 2 type b".to_owned())));
         let back = "file a seq 2 type i\nfile b seq 1 type i\n";
         assert_eq!(reason(back), "Found a non-monotonic sequence number");
+        assert_eq!(reason("file a seq 1 type i\nfile a seq 2 type i\n"), "Found duplicate file name");
         let long = format!("file a seq 1 type i {:>1100} v\n", "k");
         assert_eq!(reason(&long), "The AOF manifest file contains too long line");
         assert_eq!(reason("file a seq 1 type i"), "The AOF manifest file contains too long line");

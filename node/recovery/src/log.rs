@@ -201,9 +201,9 @@ impl Log {
         if let Some(name) = forgotten_base(&manifest, &folder, &config.persistence.appendfilename) {
             return Err(refusal::forgotten_base(&self.manifest, &name));
         }
-        // The first base file of a single core may have replaced an AOF that had none.
+        // The first base file of a single core may have replaced an AOF that had none. It has a newer incremental file then.
         if let Some(file) = manifest.retired_alone().filter(|file| folder.join(&file.name).exists())
-            && (self.is_rewritten || !is_alone)
+            && (self.is_rewritten || !is_alone || manifest.incremental().is_empty())
         {
             return Err(refusal::retired_alone(&self.manifest, &file.name));
         }
