@@ -4,6 +4,7 @@
 //! anchor may be missing from other logs, and the run before it still counts.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter;
 
 use crate::marks::{Anchor, Mark, Relation};
 
@@ -50,13 +51,27 @@ impl Reach {
     }
 }
 
-/// From `place` on, where it has `reached` so far, a log counts only if that of `core` reaches `needed`.
+/// From `place` on, where it has `reached` so far, a log counts only if those of some cores reach far enough. There is one for
+/// each mark, because one for each core would take far more memory than the file.
 #[derive(Debug)]
 pub(crate) struct Need {
     pub place: Place,
     pub reached: Reach,
-    pub core: u16,
-    pub needed: Reach,
+    cores: Box<[u16]>,
+    /// Of the first of these cores. The others need only the `transaction`.
+    positions: Box<[u64]>,
+    transaction: u64,
+}
+
+impl Need {
+    /// Each core, and how far its log must reach.
+    pub fn each(&self) -> impl Iterator<Item = (u16, Reach)> + '_ {
+        let positions = self.positions.iter().copied().chain(iter::repeat(0));
+        self.cores
+            .iter()
+            .copied()
+            .zip(positions.map(|position| Reach { position, transaction: self.transaction }))
+    }
 }
 
 /// What a log has of one run.
@@ -138,11 +153,10 @@ impl History {
         let run = self.used_run();
         let (Some(anchor), None, reached) = (&run.anchor, run.gap, run.end) else { return };
         run.end = Reach { position: reached.position.saturating_add(1), transaction };
-        for core in cores {
-            // A torn share cuts its own log, which then lacks the transaction.
-            let position = if core == anchor.core { run.end.position.saturating_add(len) } else { 0 };
-            run.needs.push_back(Need { place, reached, core, needed: Reach { position, transaction } });
-        }
+        // A torn share cuts its own log, which then lacks the transaction.
+        let positions = [run.end.position.saturating_add(len)].into();
+        let cores = iter::once(anchor.core).chain(cores).collect();
+        run.needs.push_back(Need { place, reached, cores, positions, transaction });
     }
 
     fn add_anchor(&mut self, place: Place, anchor: Anchor) {
@@ -161,26 +175,31 @@ impl History {
         let keeps_all = self.keeps_all;
         let run = self.used_run();
         let own = run.anchor.as_ref().map(|anchor| anchor.core);
-        for (core, needed) in positions {
-            run.greatest[relation as usize].entry(core).or_default().raise(Reach::at(needed));
-            match relation {
-                Relation::After | Relation::With if run.gap.is_none() => {
-                    run.needs.push_back(Need { place, reached: run.end, core, needed: Reach::at(needed) });
-                }
-                // What a safe position depends on is on disk too.
-                Relation::Safe if Some(core) == own => {
-                    while let Some(need) =
-                        run.needs.get(run.safe_needs).filter(|need| need.reached.position < needed)
-                    {
-                        run.greatest[relation as usize].entry(need.core).or_default().raise(need.needed);
-                        run.safe_needs += 1;
-                    }
-                    if !keeps_all {
-                        run.needs.drain(..std::mem::take(&mut run.safe_needs));
-                    }
-                }
-                _ => {}
+        for (core, needed) in &positions {
+            run.greatest[relation as usize].entry(*core).or_default().raise(Reach::at(*needed));
+        }
+        match relation {
+            Relation::After | Relation::With if run.gap.is_none() => {
+                let cores = positions.iter().map(|(core, _)| *core).collect();
+                let positions = positions.iter().map(|(_, needed)| *needed).collect();
+                run.needs.push_back(Need { place, reached: run.end, cores, positions, transaction: 0 });
             }
+            // What a safe position depends on is on disk too.
+            Relation::Safe => {
+                let Some((_, safe)) = positions.iter().find(|(core, _)| Some(*core) == own) else { return };
+                while let Some(need) =
+                    run.needs.get(run.safe_needs).filter(|need| need.reached.position < *safe)
+                {
+                    for (core, needed) in need.each() {
+                        run.greatest[relation as usize].entry(core).or_default().raise(needed);
+                    }
+                    run.safe_needs += 1;
+                }
+                if !keeps_all {
+                    run.needs.drain(..std::mem::take(&mut run.safe_needs));
+                }
+            }
+            _ => {}
         }
     }
 }

@@ -75,7 +75,8 @@ pub fn recover(members: &[Member<'_>], trust: Trust) -> Result<Vec<Option<Place>
     while !std::mem::replace(&mut is_stable, true) {
         for (core, run) in present().map(|(core, run): (u16, _)| (usize::from(core), run)) {
             let mut kept = run.needs.iter().take_while(|need| cuts[core].is_none_or(|cut| need.place < cut));
-            if let Some(need) = kept.find(|need| missing(&ends, need.core, need.needed).is_some()) {
+            let is_unmet = |(core, needed)| missing(&ends, core, needed).is_some();
+            if let Some(need) = kept.find(|need| need.each().any(is_unmet)) {
                 (cuts[core], ends[core], is_stable) = (Some(need.place), need.reached, false);
             }
         }
