@@ -10,7 +10,7 @@ use config::{Config, durable};
 pub const TEMPORARY: &str = "temp-";
 
 /// Where a core or a single server has its data.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct DataFiles {
     /// The RDB file.
     pub dump: PathBuf,

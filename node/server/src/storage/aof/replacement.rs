@@ -11,8 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use commands::{CommandResult, Error};
 use config::{durable, reason};
 use recovery::{DataFiles, Operation, TEMPORARY, entries, name_of};
-use runtime::executor;
 use runtime::log::warning;
+use runtime::{allocator, executor};
 
 use crate::core::Core;
 use crate::process::env::Env;
@@ -31,6 +31,9 @@ struct State {
     stages: Box<[Stage]>,
     /// Whatever is aside belongs to this replacement, and is no remnant of an earlier one.
     is_noted: bool,
+    /// The files of all cores by the newest configuration that has joined, with its version. The last core to finish may
+    /// not have heard of a new `dir` yet.
+    newest: Option<(u64, Vec<DataFiles>)>,
 }
 
 impl State {
@@ -53,7 +56,8 @@ pub(super) fn all_files(env: &Env) -> Vec<DataFiles> {
 
 impl Replacement {
     pub fn new(cores: usize) -> Replacement {
-        Replacement(Mutex::new(State { stages: vec![Stage::Complete; cores].into(), is_noted: false }))
+        let stages = vec![Stage::Complete; cores].into();
+        Replacement(Mutex::new(State { stages, is_noted: false, newest: None }))
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -71,8 +75,9 @@ impl Replacement {
     }
 
     /// Call this before `core` begins an AOF. After an error it must not, and the next call goes on from there. If the AOF
-    /// `is_off`, no log ties the base file to those of the siblings, so they all need new ones.
-    pub fn join(&self, core: usize, is_off: bool, all: &[DataFiles]) -> io::Result<()> {
+    /// `is_off`, no log ties the base file to those of the siblings, so they all need new ones. The paths of `all`
+    /// cores are from this `version` of the configuration.
+    pub fn join(&self, core: usize, is_off: bool, all: &[DataFiles], version: u64) -> io::Result<()> {
         let mut state = self.state();
         match (state.is_unfinished(), is_off) {
             (false, false) => return Ok(()),
@@ -87,6 +92,9 @@ impl Replacement {
             _ => all[0].set_unfinished(Some(Operation::NewAofs))?,
         }
         (state.is_noted, state.stages[core]) = (true, Stage::Begun);
+        if state.newest.as_ref().is_none_or(|(newest, _)| *newest < version) {
+            allocator::uncounted(|| state.newest = Some((version, all.to_vec())));
+        }
         drop(state);
         let (folder, previous) = (&all[core].aof_folder, all[core].previous_aof());
         durable::create_folder(folder)?;
@@ -102,18 +110,19 @@ impl Replacement {
     }
 
     /// Notes that `core` has a base file. After the last one, the new files are the valid ones.
-    pub fn complete(&self, core: usize, all: &[DataFiles]) -> io::Result<()> {
+    pub fn complete(&self, core: usize) -> io::Result<()> {
         let mut state = self.state();
         if state.stages[core] != Stage::Begun {
             return Ok(());
         }
-        if state.stages.iter().filter(|stage| **stage != Stage::Complete).count() == 1 {
+        let is_last = state.stages.iter().filter(|stage| **stage != Stage::Complete).count() == 1;
+        if let Some((_, all)) = state.newest.as_ref().filter(|_| is_last) {
             all[0].set_unfinished(None)?;
-            state.is_noted = false;
             match remove_previous(all) {
                 Ok(files) => executor::spawn_local(executor::run_on_helper(move || drop(files))),
                 Err(e) => warning!("Failed to remove the previous AOFs: {}", reason(&e)),
             }
+            state.is_noted = false;
         }
         state.stages[core] = Stage::Complete;
         Ok(())
@@ -182,14 +191,29 @@ mod tests {
             |text| fs::create_dir_all(&all[0].aof_folder).and(fs::write(all[0].aof_folder.join("x"), text));
         fill("old").and(fs::create_dir(home.0.join("unfinished"))).unwrap();
         replacement.begin();
-        assert!(replacement.join(0, false, &all).is_err(), "a core could begin a new AOF");
+        assert!(replacement.join(0, false, &all, 0).is_err(), "a core could begin a new AOF");
         fs::remove_dir(home.0.join("unfinished")).unwrap();
         for _ in 0..2 {
-            replacement.join(0, false, &all).and(fill("new")).unwrap();
+            replacement.join(0, false, &all, 0).and(fill("new")).unwrap();
             replacement.begin();
-            replacement.complete(0, &all).unwrap();
+            replacement.complete(0).unwrap();
         }
         assert_eq!(all[0].unfinished().unwrap(), Some(Operation::NewAofs));
         assert_eq!(fs::read(all[0].previous_aof().join("x")).unwrap(), b"old");
+    }
+
+    #[test]
+    fn a_core_that_has_not_heard_of_a_new_dir_ends_the_replacement_there() {
+        executor::init(&executor::event_fd().unwrap()).unwrap();
+        let (homes, replacement) = ([(); 2].map(|()| TestFolder::new()), Replacement::new(2));
+        let [old, new] = homes.each_ref().map(|home| {
+            ["0", "1"].map(|core| {
+                fs::create_dir(home.0.join(core)).unwrap();
+                DataFiles::of(&config::Config::default(), &home.0.join(core))
+            })
+        });
+        replacement.join(0, true, &new, 2).and(replacement.join(1, true, &old, 1)).unwrap();
+        replacement.complete(0).and(replacement.complete(1)).unwrap();
+        assert_eq!([old, new].map(|all| all[0].unfinished().unwrap()), [Some(Operation::NewAofs), None]);
     }
 }

@@ -208,7 +208,12 @@ impl Aof {
     pub(super) fn begin_next_file(&mut self, env: &Env, node: NodeId) -> io::Result<()> {
         self.move_to(&env.folder())?;
         if let Some(links) = self.links.as_ref().filter(|_| self.state != State::On) {
-            links.replacement().join(env.index().into(), self.state == State::Off, &all_files(env))?;
+            links.replacement().join(
+                env.index().into(),
+                self.state == State::Off,
+                &all_files(env),
+                env.config_version(),
+            )?;
         }
         if self.state != State::On || !self.folder.has_manifest() {
             self.folder.create()?;
@@ -312,7 +317,7 @@ impl Aof {
     pub(super) fn finish_rewrite(&mut self, env: &Env) -> io::Result<()> {
         self.former.clear();
         if let Some(links) = &self.links {
-            links.replacement().complete(env.index().into(), &all_files(env))?;
+            links.replacement().complete(env.index().into())?;
         }
         if self.state == State::WaitingForBase {
             self.state = State::On;
