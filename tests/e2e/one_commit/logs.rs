@@ -314,6 +314,28 @@ fn a_new_dir_is_confirmed_only_when_it_has_the_aofs_of_all_cores() {
 }
 
 #[test]
+fn the_aof_of_another_server_in_a_new_dir_is_kept() {
+    let other = Pair::with_aof("no");
+    other.ask("SET a precious");
+    for is_on in ["yes", "no"] {
+        let pair = Pair::start(&["--appendonly", is_on, "--enable-protected-configs", "yes"]);
+        let dir = pair.process.folder.join("new");
+        let home = dir.join((pair.process.port + 1).to_string());
+        copy_folder(&other.path(1, "appendonlydir"), &home.join("appendonlydir"));
+        assert_eq!(pair.ask(&format!("CONFIG SET dir {}", dir.display())), "+OK");
+        assert_eq!(pair.ask("CONFIG SET appendonly yes"), "+OK");
+        wait_until("it has a copy", || {
+            let folders = fs::read_dir(&home).unwrap().flatten().map(|entry| entry.path());
+            let mut kept = folders.filter(|path| path.to_string_lossy().contains(".kept-"));
+            kept.any(|path| {
+                fs::read_to_string(path.join("appendonly.aof.1.incr.aof"))
+                    .is_ok_and(|log| log.contains("precious"))
+            })
+        });
+    }
+}
+
+#[test]
 fn an_incremental_file_that_is_listed_as_history_or_has_moved_is_named() {
     let mut pair = Pair::with_aof("always");
     pair.ask("MSET a 1 b 1");

@@ -12,7 +12,9 @@ use base::probe::{self, Mark};
 use config::reason;
 use runtime::log::warning;
 
+use crate::storage::aof::files::Folder;
 use crate::storage::aof::{Aof, State};
+use crate::storage::folders::unread;
 
 impl Aof {
     /// Checks that an AOF can move into `dir`.
@@ -33,6 +35,7 @@ impl Aof {
         }
         let folder = self.folder.in_home(home);
         if self.state != State::On {
+            self.keep_other_aof(&folder, home)?;
             (self.folder, self.manifest) = (folder, Manifest::default());
             return Ok(());
         }
@@ -41,6 +44,8 @@ impl Aof {
         // Files that are there already become history.
         let mut manifest = folder.load_manifest().map_err(io::Error::other)?;
         manifest.retire_all();
+        // It may have had to move the folder.
+        self.keep_other_aof(&folder, home).and_then(|()| folder.create())?;
         if let Some(base) = self.manifest.base() {
             let format = if base.name.ends_with(".rdb") { Format::Rdb } else { Format::Commands };
             folder.link(manifest.begin_base(folder.prefix(), format), &self.folder.path(&base.name))?;
@@ -58,6 +63,16 @@ impl Aof {
             std::mem::replace(&mut self.folder, folder),
             std::mem::replace(&mut self.manifest, manifest),
         ));
+        Ok(())
+    }
+
+    /// Preserves the AOF that is in `folder` already, unless this one is just moving away from it.
+    fn keep_other_aof(&self, folder: &Folder, home: &Path) -> io::Result<()> {
+        if folder.has_manifest() && !self.former.iter().any(|(former, _)| former.is_in(home)) {
+            let path = folder.manifest_path();
+            let kept = unread::keep(path.parent().unwrap_or(&path)).map_err(io::Error::other)?;
+            warning!("The AOF of {} is replaced. It is kept as {kept}", path.display());
+        }
         Ok(())
     }
 
