@@ -273,7 +273,7 @@ fn the_only_incremental_file_is_not_taken_for_history() {
 
 #[test]
 fn what_others_wrote_by_hand_loads() {
-    let mut server = server(&["--appendonly", "yes"]);
+    let mut server = server(&["--appendonly", "yes", "--cluster-databases", "2"]);
     server.kill();
     let mut log = b"#TS:1628217470\r\n".to_vec();
     log.extend(commands(&[
@@ -286,6 +286,8 @@ fn what_others_wrote_by_hand_loads() {
         "DEL x y",
         "SET relative v EX 1000",
         "CLUSTER SLOTS",
+        "SELECT 1",
+        "EVAL redis.call('SET',KEYS[1],1) 1 x",
     ]));
     put_log(&server, &log);
     server.restart(&["--aof-load-truncated", "no"]).unwrap();
@@ -298,6 +300,8 @@ fn what_others_wrote_by_hand_loads() {
         ("MGET z", "*[\"3\"]"),
         ("EXISTS x", ":0"),
         ("GET relative", "\"v\""),
+        ("SELECT 1", "+OK"),
+        ("EXISTS x", ":1"),
     ] {
         assert_eq!(client.line(line).to_string(), expected, "{line}");
     }

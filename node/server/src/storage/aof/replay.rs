@@ -90,7 +90,7 @@ impl Replay {
                 self.db = db.map_err(|_| format!("No such database '{}'", words[1].escape_ascii()))?;
                 Ok(())
             }
-            _ => run_server_command(core, command, &args, slot),
+            _ => run_server_command(core, command, &args, slot, self.db),
         };
         self.reply.clear();
         if let Err(error) = outcome {
@@ -115,9 +115,11 @@ fn run_server_command(
     command: CommandRef,
     args: &Args<'_>,
     slot: Option<base::Slot>,
+    db: DbIndex,
 ) -> Result<(), Error> {
     let user = core.access.users().default_user().clone();
     let mut client = Client::for_replay(&core.env, user).map_err(|e| Error::text(format!("ERR {e}")))?;
-    let context = ExecContext::replay(core.env.index(), 0);
+    client.select(db);
+    let context = ExecContext::replay(core.env.index(), db);
     core.call_once(&mut client, command, args, slot, context)
 }
