@@ -1,6 +1,7 @@
 //! The ingress as one server: atomic over all cores, with databases, and with a way in from a standalone server.
 //! `tests/model` compares the replies of single clients; here are several clients, files, replicas and moving slots.
 
+mod acknowledgements;
 mod aggregation;
 mod blocking;
 mod caching;

@@ -147,8 +147,7 @@ pub const ATOMIC: Rules = 1 << 0;
 pub const COUNTS_KEYS: Rules = 1 << 1;
 /// It begins a snapshot, which must have each key on exactly one core.
 pub const SNAPSHOT: Rules = 1 << 2;
-/// Within a cross-core transaction it runs on the client's core only. It would wait for the event loops of the others,
-/// or it reaches them by a message of its own.
+/// Within a cross-core transaction it runs on the client's core only, and reaches the others by a message of its own.
 pub const LOCAL_IN_TRANSACTION: Rules = 1 << 3;
 /// It runs after the earlier commands of its client have run on their cores.
 pub const AFTER_EARLIER: Rules = 1 << 4;

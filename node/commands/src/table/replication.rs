@@ -106,7 +106,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "3.0.0",
         summary: "Waits until replicas have what this connection wrote.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
-        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER | LOCAL_IN_TRANSACTION),
+        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER),
         run: Run::Server(ServerCommand::Wait),
         ..ROW
     },
@@ -120,7 +120,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "7.2.0",
         summary: "Waits until the disks of this node and of replicas have what this connection wrote.",
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
-        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER | LOCAL_IN_TRANSACTION),
+        cross_core: CrossCore::AllCores(Merge::Min, AFTER_EARLIER | BEFORE_LATER),
         run: Run::Server(ServerCommand::Waitaof),
         ..ROW
     },
