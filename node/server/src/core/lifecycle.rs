@@ -77,7 +77,7 @@ impl Core {
             || self.eviction.is_due()
             || self.env.process().coordinator_lock().is_wanted(self.env.index())
             || self.tracking.has_pending_broadcasts()
-            || self.replication.must_serve_replicas()
+            || self.replication.must_serve_replicas(self.pause.is_on())
             || self.propagation.journal().has_news()
             || self.ingress.has_work()
             || self.ingress.deferred().next().is_some()

@@ -15,7 +15,6 @@ use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_requested_full_sync;
 use crate::replication::replicas::ReplicaState;
-use crate::replication::stream::GET_ACK;
 use crate::replication::{Replication, Scope, senders};
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
@@ -39,7 +38,7 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 pub fn push_stream(core: &mut Core) {
     core.publish_journal();
     let was_polling = core.replication.is_polling;
-    if was_polling || core.replication.must_serve_replicas() {
+    if was_polling || core.replication.must_serve_replicas(core.pause.is_on()) {
         begin_requested_full_sync(core);
         queue_replicas(core);
         if !was_polling && core.replication.is_polling {
@@ -175,8 +174,7 @@ fn queue_replicas(core: &mut Core) {
     // A failover compares offsets, so the stream must not grow during a pause.
     let asks = replication.ack_requested && !core.pause.is_on();
     if asks {
-        replication.ack_requested = false;
-        replication.scopes().iter().for_each(|scope| replication.feed_control(*scope, GET_ACK));
+        replication.ask_for_acks_now();
     }
     if std::mem::take(&mut replication.has_new_data) {
         replication.trim_backlog(Scope::Core, &core.env);

@@ -295,12 +295,18 @@ impl Replication {
         self.ack_requested = true;
     }
 
+    /// The same at once, for example before a pause.
+    pub fn ask_for_acks_now(&mut self) {
+        self.ack_requested = false;
+        self.scopes().iter().for_each(|scope| self.feed_control(*scope, GET_ACK));
+    }
+
     /// Whether replicas must be served: there is new data, a request for acknowledgements, or a snapshot to begin.
-    pub fn must_serve_replicas(&self) -> bool {
+    pub fn must_serve_replicas(&self, is_paused: bool) -> bool {
         self.has_new_data
             || self.has_process_news
             || self.serves_process
-            || self.ack_requested
+            || self.ack_requested && !is_paused
             || self.full_sync.is_requested()
     }
 

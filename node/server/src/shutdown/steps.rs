@@ -138,9 +138,12 @@ fn waits_for_replicas(core: &Core, plan: Plan) -> bool {
 
 /// Asks the replicas for their offsets, if the core is going to wait for any.
 pub fn ask_lagging_replicas(core: &mut Core, plan: Plan) {
+    core.publish_journal();
     if waits_for_replicas(core, plan) {
         notice!("Waiting for replicas before shutting down.");
-        core.replication.ask_for_acks();
+        if !core.pause.is_on() {
+            core.replication.ask_for_acks_now();
+        }
     }
 }
 
