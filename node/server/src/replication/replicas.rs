@@ -7,6 +7,9 @@ use cluster::Cluster;
 use crate::client::connection::Client;
 use crate::replication::senders::Attention;
 
+/// For each replica, the offset that it has applied and the one that it has fsynced, each with the number of replicas that have.
+pub(super) type Levels = Vec<[(u64, usize); 2]>;
+
 /// A replica tells its node ID after this prefix, as a capability, which other servers ignore.
 pub const NODE_CAPABILITY: &str = "node:";
 /// The same for the member of a group.
@@ -372,6 +375,12 @@ impl Replicas {
     /// The number of replicas that have fsynced the stream up to `offset`.
     pub fn count_synced(&self, offset: u64) -> usize {
         self.count(|replica| replica.is_online() && replica.synced >= offset)
+    }
+
+    pub(super) fn levels(&self) -> Levels {
+        let of =
+            |one: &Replica| [(one.acked, self.acked(one.acked)), (one.synced, self.count_synced(one.synced))];
+        self.iter().map(of).collect()
     }
 
     /// Counts the replicas that are online and acknowledged within the last `lag_s` seconds.

@@ -1,5 +1,6 @@
 //! Clients that wait for replicas: by WAIT, WAITAOF, or a step of a slot move.
 
+use std::cell::OnceCell;
 use std::iter;
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use crate::process::session::SessionId;
 use crate::propagation::batch::DatabaseSpan;
 use crate::replication::Replication;
 use crate::replication::process::has_replica_core;
-use crate::replication::replicas::Replicas;
+use crate::replication::replicas::{Levels, Replicas};
 use crate::replication::role::NO_REPLICAS;
 use crate::scheduler::INTERVAL;
 use crate::storage::Aof;
@@ -191,19 +192,31 @@ impl Replication {
         }
     }
 
-    /// How many nodes have the write that `wait` is about.
-    pub(super) fn progress(&self, env: &Env, cluster: &Cluster, wait: &Wait, aof: &Aof) -> WaitProgress {
+    /// How far the replicas of the process are. This core hears of their next acknowledgement.
+    fn process_levels(&self) -> Levels {
+        self.process.with(|shared| {
+            shared.tell_of_next_ack(self.core);
+            shared.stream.replicas.levels()
+        })
+    }
+
+    /// How many nodes have the write that `wait` is about. The waits of one pass share `known`, because all writes need its lock.
+    fn progress(
+        &self,
+        env: &Env,
+        cluster: &Cluster,
+        wait: &Wait,
+        aof: &Aof,
+        known: &OnceCell<Levels>,
+    ) -> WaitProgress {
         let synced = aof.synced_offset(self.offset());
         let needs_fsync = matches!(wait.kind, WaitKind::Synced { .. });
-        let count = |replicas: &Replicas, offset| {
-            if needs_fsync { replicas.count_synced(offset) } else { replicas.acked(offset) }
-        };
         let of_process = wait.process_offset.map_or(0, |offset| {
-            self.process.with(|shared| {
-                shared.tell_of_next_ack(self.core);
-                count(&shared.stream.replicas, offset)
-            })
+            let levels = known.get_or_init(|| self.process_levels()).iter();
+            let reached = levels.map(|both| both[usize::from(needs_fsync)]).filter(|(at, _)| *at >= offset);
+            reached.map(|(_, count)| count).max().unwrap_or(0)
         });
+        let count = if needs_fsync { Replicas::count_synced } else { Replicas::acked };
         let is_replicated =
             || cluster.myself().is_master() && self.electable_replicas_have(env, cluster, wait.offset);
         // A connection that has ended since will not acknowledge anything.
@@ -226,13 +239,14 @@ impl Replication {
 
     /// Whether `wait` is satisfied already. Once it has begun, it is looked at only after some progress, or by the cron.
     pub fn has_reached(&self, env: &Env, cluster: &Cluster, aof: &Aof, wait: &Wait) -> bool {
-        self.progress(env, cluster, wait, aof).satisfies(wait)
+        self.progress(env, cluster, wait, aof, &OnceCell::new()).satisfies(wait)
     }
 
     /// The sessions whose waits are satisfied, timed out or hopeless, oldest first.
     fn finished_waits(&self, env: &Env, cluster: &Cluster, aof: &Aof) -> Vec<SessionId> {
+        let known = OnceCell::new();
         let is_over = |wait: &&Wait| {
-            self.has_reached(env, cluster, aof, wait)
+            self.progress(env, cluster, wait, aof, &known).satisfies(wait)
                 || wait.deadline_ms.is_some_and(|at| at <= env.steady_ms())
                 || wait.is_hopeless(env)
         };
@@ -276,7 +290,7 @@ pub(super) fn wait_for_replicas(
     let deadline_ms = (timeout_ms > 0).then(|| core.env.bus_now().saturating_add(timeout_ms));
     let process_offset = Some(core.replication.process.end_of_writes());
     let wait = Wait { session, reply_seq, offset, process_offset, replicas, deadline_ms, kind };
-    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof);
+    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof, &OnceCell::new());
     if progress.satisfies(&wait) || !may_block {
         return progress.write(&wait.kind, call.client.reply_mut());
     }
@@ -310,7 +324,7 @@ pub(super) fn answer_all_waits(core: &mut Core) {
 /// Ends the wait of `session` with its present result. Returns whether there was one.
 pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
     let Some(wait) = core.replication.waits.remove(session) else { return false };
-    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof);
+    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof, &OnceCell::new());
     let answer = match &wait.kind {
         _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
         WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
