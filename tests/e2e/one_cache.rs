@@ -176,3 +176,14 @@ fn writes_go_on_while_the_core_with_the_oldest_keys_is_stalled() {
     assert_eq!(first.line("EXISTS {b}19999"), Value::Integer(1));
     assert!(first.info_number::<u64>("evicted_keys") > 10_000);
 }
+
+#[test]
+fn a_write_is_accepted_at_once_when_a_flush_has_made_room() {
+    let (_server, mut client) = cache(2, "noeviction", 4);
+    for flush in ["FLUSHALL SYNC", "FLUSHDB SYNC"].repeat(3) {
+        fill(&mut client, "{a}", 3000, "");
+        assert_eq!(client.line("SETRANGE {a} 3000000 x"), Value::Integer(3_000_001));
+        assert!(client.line("SET {a} 1").text().starts_with("OOM"));
+        assert_eq!([client.line(flush), client.line("SET b 1")], [Value::ok(), Value::ok()]);
+    }
+}

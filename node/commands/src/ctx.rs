@@ -30,8 +30,6 @@ pub struct Settings {
     pub only_writes_touch: bool,
     /// How to treat expired keys.
     pub expired_keys: ExpiredKeys,
-    /// `lazyfree-lazy-user-del`: DEL frees as UNLINK does. The reply is the same either way.
-    pub lazy_user_del: bool,
     /// `lazyfree-lazy-server-del`: implicit deletions are propagated as UNLINK instead of DEL.
     pub lazy_server_del: bool,
     /// `rdbcompression`: DUMP compresses strings.
@@ -116,7 +114,6 @@ impl Default for Settings {
             lfu: None,
             only_writes_touch: false,
             expired_keys: ExpiredKeys::Delete,
-            lazy_user_del: false,
             lazy_server_del: false,
             compress_dumps: true,
             accepts_equal_copies: false,

@@ -259,6 +259,7 @@ impl Databases {
     }
 
     /// Whether [`Databases::measure_flushed`] has work left.
+    #[inline]
     pub fn has_unmeasured(&self) -> bool {
         self.flushed.iter().any(|one| !one.unmeasured.is_empty())
     }

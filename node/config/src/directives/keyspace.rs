@@ -17,7 +17,7 @@ group! {
     lazyfree_lazy_expire: bool = yes_no("lazyfree-lazy-expire", "yes");
     /// Free values in the background when a command deletes or overwrites them as a side effect.
     lazyfree_lazy_server_del: bool = yes_no("lazyfree-lazy-server-del", "yes");
-    /// Make DEL free values in the background, like UNLINK.
+    /// No effect: DEL always frees large values in the background, like UNLINK.
     lazyfree_lazy_user_del: bool = yes_no("lazyfree-lazy-user-del", "yes");
     /// No effect: FLUSHALL and FLUSHDB always free the data in the background.
     lazyfree_lazy_user_flush: bool = yes_no("lazyfree-lazy-user-flush", "yes");

@@ -424,6 +424,7 @@ fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked
     let (own, cores) = (core.env.index(), core.cores_of_transaction());
     let shares = core.visit_cores(&cores, |core| {
         end(core);
+        crate::eviction::publish_freed(core);
         take_share(core)
     });
     let (ties_own_log, mut number) = (core.coordinator.ties_own_log, None);

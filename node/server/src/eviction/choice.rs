@@ -42,9 +42,13 @@ pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {
     core.shared.memory.set_offer(core.env.index(), offer);
 }
 
-/// The number of keys in `offer` that the policy may evict.
+/// The number of keys in `offer` that the policy may evict. Garbage counts as one.
 fn candidates_of(env: &Env, offer: Offer) -> u64 {
-    let keys = if only_expiring(policy_of(env)) { offer.expiring } else { offer.keys };
+    let keys = match policy_of(env) {
+        MaxmemoryPolicy::NoEviction => 0,
+        policy if only_expiring(policy) => offer.expiring,
+        _ => offer.keys,
+    };
     keys.max(u64::from(offer.score == Offer::GARBAGE))
 }
 

@@ -82,6 +82,8 @@ pub fn check_memory(core: &mut Core) {
     if excess(core) > 0 {
         core.eviction.is_due = true;
     } else {
+        // A suspended script keeps the verdict with which it has begun.
+        core.eviction.out_of_memory &= core.scripting.is_busy();
         core.eviction.note_below_limit(&mut core.telemetry);
     }
 }
@@ -145,13 +147,11 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
         let excess = excess(core);
         if excess <= 0 {
             return EvictionResult::BelowLimit;
-        } else if !evicts {
-            return EvictionResult::NothingToEvict;
         } else if must_stop() {
             return EvictionResult::MoreToEvict;
         }
         let is_loading = core.loading.is_loading();
-        if has_siblings && !is_forbidden {
+        if has_siblings && evicts && !is_forbidden {
             find_candidate(core, 1);
         }
         publish_offer(core, is_loading);

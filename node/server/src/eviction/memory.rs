@@ -9,6 +9,7 @@ use runtime::allocator;
 
 use crate::core::Core;
 use crate::eviction::choice::{must_not_evict, publish_offer};
+use crate::eviction::shared::Offer;
 use crate::process::env::Env;
 
 /// The steps of all cores add up to at most this part of the limit, and their debts to at most that one.
@@ -45,15 +46,29 @@ pub(super) fn counted_memory(core: &Core) -> i64 {
     used_memory(&core.env) as i64 - core.not_counted_for_eviction() as i64
 }
 
-/// Publishes this core's memory if it has changed by a step. Returns the change that is not published.
+/// Publishes this core's memory if it has changed by a step, or has new garbage. Returns the change that is not published.
 #[inline]
 pub fn publish_change(core: &mut Core) -> i64 {
     let change = counted_memory(core) - core.eviction.published;
-    if change.abs() < core.eviction.limit.step {
+    if change.abs() < core.eviction.limit.step && !has_new_garbage(core) {
         return change;
     }
     publish_memory(core);
     0
+}
+
+/// Within a cross-core transaction: publishes what it has freed here, before any core publishes what it has taken. A value
+/// that moves would otherwise count twice.
+pub fn publish_freed(core: &mut Core) {
+    let has_freed = || core.eviction.published - counted_memory(core) >= core.eviction.limit.step;
+    if core.env.config().limits.maxmemory != 0 && (has_freed() || has_new_garbage(core)) {
+        publish_memory(core);
+    }
+}
+
+#[inline]
+fn has_new_garbage(core: &Core) -> bool {
+    core.data.has_garbage() && core.shared.memory.offer(core.env.index()).score != Offer::GARBAGE
 }
 
 /// By how many bytes the process will exceed the limit when all debts are paid; 0 or less if it will not.

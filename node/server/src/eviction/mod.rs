@@ -31,7 +31,9 @@ pub use choice::may_refuse_writes;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, end_wait, make_room};
 use memory::Limit;
-pub use memory::{backlog_warning, is_far_over_limit, publish_change, publish_memory, used_memory};
+pub use memory::{
+    backlog_warning, is_far_over_limit, publish_change, publish_freed, publish_memory, used_memory,
+};
 use pool::Pool;
 
 use crate::keyspace::Data;

@@ -34,6 +34,7 @@ impl Data {
     }
 
     /// Whether removed keys still count for `maxmemory`.
+    #[inline]
     pub fn has_garbage(&self) -> bool {
         !self.garbage.is_empty() || self.keys.has_unmeasured()
     }

@@ -51,7 +51,6 @@ pub fn data_settings(config: &Config) -> Settings {
         ),
         family: rdb_family(config, Family::default()),
         expired_keys: ExpiredKeys::default(),
-        lazy_user_del: config.keyspace.lazyfree_lazy_user_del,
         lazy_server_del: config.keyspace.lazyfree_lazy_server_del,
         databases: config.general.databases,
         cluster_databases: config.general.cluster_databases,

@@ -67,8 +67,7 @@ pub const CHECKS: &[Check] = &[
     critical(
         "out_of_memory",
         "Writes are refused because maxmemory is reached and no key can be evicted",
-        // Only commands update the flag, but the cron also notices that memory has been freed.
-        |core| core.eviction.is_out_of_memory() && !core.eviction.over_for().is_zero(),
+        |core| core.eviction.is_out_of_memory(),
     ),
     warning("loading", "The data set is being loaded", |core| core.loading.is_loading()),
     warning("save_failed", "The last save failed", |core| {
