@@ -187,3 +187,12 @@ fn a_write_is_accepted_at_once_when_a_flush_has_made_room() {
         assert_eq!([client.line(flush), client.line("SET b 1")], [Value::ok(), Value::ok()]);
     }
 }
+
+#[test]
+fn the_file_buffers_of_a_save_evict_nothing() {
+    let (_server, mut client) = cache(4, "allkeys-lru", 4);
+    fill(&mut client, "key", 2000, "");
+    client.lines(["CONFIG SET rdb-key-save-delay 500", "BGSAVE"].map(String::from));
+    wait_until("it has saved", || client.info("rdb_bgsave_in_progress") == "0");
+    assert_eq!(existing(&mut client, "key"), 2000);
+}

@@ -293,8 +293,12 @@ impl Data {
     }
 
     /// A snapshot and the keys, to produce its next bytes; `None` if it is cancelled or has ended.
-    pub fn wanted_snapshot(&mut self, id: SnapshotId) -> Option<(&mut dyn SnapshotOps, &Databases)> {
-        let snapshot = self.snapshots.wanted(id)?;
+    pub fn wanted_snapshot(
+        &mut self,
+        id: SnapshotId,
+        buffer_bytes: usize,
+    ) -> Option<(&mut dyn SnapshotOps, &Databases)> {
+        let snapshot = self.snapshots.wanted(id, buffer_bytes)?;
         snapshot.release(&mut self.garbage);
         Some((snapshot, &self.keys))
     }

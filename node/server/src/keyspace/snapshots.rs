@@ -74,6 +74,8 @@ struct Active {
     omits_keys: bool,
     /// It was a flush.
     is_flushed: bool,
+    /// The size of the buffer into which its reader pulls.
+    buffer_bytes: usize,
 }
 
 /// All snapshots in progress on a core.
@@ -103,6 +105,7 @@ impl Snapshots {
             cancelled: false,
             omits_keys: false,
             is_flushed: false,
+            buffer_bytes: 0,
         });
         id
     }
@@ -112,9 +115,10 @@ impl Snapshots {
         self.active.extract_if(.., |active| active.id == id).for_each(|active| active.snapshot.end(garbage));
     }
 
-    /// The snapshot, to produce its next bytes; `None` if it is cancelled or was removed.
-    pub fn wanted(&mut self, id: SnapshotId) -> Option<&mut dyn SnapshotOps> {
+    /// The snapshot, to produce its next bytes into a buffer of this size; `None` if it is cancelled or was removed.
+    pub fn wanted(&mut self, id: SnapshotId, buffer_bytes: usize) -> Option<&mut dyn SnapshotOps> {
         let active = self.active.iter_mut().find(|active| active.id == id && !active.cancelled)?;
+        active.buffer_bytes = buffer_bytes;
         Some(&mut *active.snapshot)
     }
 
@@ -212,6 +216,6 @@ impl Snapshots {
 
     /// Bytes held in memory for the readers of all snapshots.
     pub fn buffered_bytes(&self) -> usize {
-        self.active.iter().map(|active| active.snapshot.backlog()).sum()
+        self.active.iter().map(|active| active.snapshot.backlog() + active.buffer_bytes).sum()
     }
 }

@@ -114,7 +114,7 @@ pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull
         return Pull::Cancelled;
     }
     let start = Instant::now();
-    let Some((image, keys)) = core.data.wanted_snapshot(id) else { return Pull::Cancelled };
+    let Some((image, keys)) = core.data.wanted_snapshot(id, out.capacity()) else { return Pull::Cancelled };
     let (chunk, step) = probe::limit((CHUNK, STEP), (128, 32));
     let end = out.len() + chunk;
     let delayed = core.env.config().persistence.rdb_key_save_delay != 0;
@@ -138,7 +138,7 @@ pub fn pull_snapshot(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> Pull
 /// See [`rdb::SnapshotOps::reach_boundary`].
 pub fn reach_boundary(core: &mut Core, id: SnapshotId, out: &mut Vec<u8>) -> bool {
     let chunk = probe::limit(CHUNK, 128);
-    core.data.wanted_snapshot(id).is_some_and(|(image, _)| image.reach_boundary(chunk, out))
+    core.data.wanted_snapshot(id, out.capacity()).is_some_and(|(image, _)| image.reach_boundary(chunk, out))
 }
 
 /// Creates the file for a snapshot.

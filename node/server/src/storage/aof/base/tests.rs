@@ -73,7 +73,7 @@ fn begin(core: &mut Core, as_commands: bool) -> SnapshotId {
 
 /// Returns whether the snapshot is complete.
 fn pull(core: &mut Core, id: SnapshotId, bytes: usize, out: &mut Vec<u8>) -> bool {
-    let (snapshot, keys) = core.data.wanted_snapshot(id).unwrap();
+    let (snapshot, keys) = core.data.wanted_snapshot(id, 0).unwrap();
     snapshot.step(keys, bytes);
     snapshot.take(bytes, out);
     snapshot.is_done()
@@ -99,7 +99,7 @@ fn overlapping_snapshots_each_have_a_large_value_as_it_was() {
         for round in 0..6 {
             let [undisturbed, disturbed] = [(); 2].map(|()| {
                 let id = begin(core, round % 2 == 0);
-                (id, core.data.wanted_snapshot(id).unwrap().0.backlog())
+                (id, core.data.wanted_snapshot(id, 0).unwrap().0.backlog())
             });
             let (expected, mut out) = (finish(core, undisturbed.0, undisturbed.1, Vec::new()), Vec::new());
             // Some have begun the record when the first write comes.
