@@ -278,6 +278,16 @@ fn a_pipeline_of_transactions_stops_at_maxmemory() {
 }
 
 #[test]
+fn a_pipeline_of_transactions_travels_as_a_batch_far_below_maxmemory() {
+    let server = Server::start(2, &["--maxmemory", "1gb"]);
+    let (mut client, mut owner) = (server.client_on(0), server.core(1));
+    let before: u64 = owner.info_number("eventloop_cycles");
+    expect(&mut client, &["MSET a 1 b 1;MULTI;INCR a;EXEC"; 200].join(";"), "*[:2]");
+    let iterations = owner.info_number::<u64>("eventloop_cycles") - before;
+    assert!(iterations < 400, "{iterations} iterations for 400 requests");
+}
+
+#[test]
 fn clients_that_wait_on_several_cores_keep_their_order_when_a_slot_moves() {
     let server = Server::start(4, &[]);
     let mut client = server.client();

@@ -84,6 +84,11 @@ pub fn is_far_over_limit(core: &mut Core) -> bool {
     excess(core) > core.eviction.limit.bytes / 4 && !must_not_evict(core)
 }
 
+/// Whether less than an eighth of `maxmemory` is free.
+pub fn is_near_limit(core: &mut Core) -> bool {
+    excess(core) > -(core.eviction.limit.bytes / 8)
+}
+
 /// A warning if replication could leave the keys less than half of `maxmemory`. Users of Redis expect one backlog.
 pub fn backlog_warning(config: &Config, cores: usize) -> Option<String> {
     let (limit, all) =

@@ -32,7 +32,8 @@ use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, end_wait, make_room};
 use memory::Limit;
 pub use memory::{
-    backlog_warning, is_far_over_limit, publish_change, publish_freed, publish_memory, used_memory,
+    backlog_warning, is_far_over_limit, is_near_limit, publish_change, publish_freed, publish_memory,
+    used_memory,
 };
 use pool::Pool;
 

@@ -187,7 +187,7 @@ pub fn run_request(
         return if client.awaits_commands() { Next::TurnAway(Obstacle::Later) } else { Next::RunHere };
     }
     let outcome = if may_span_cores(core, client, command, args) {
-        if client.awaits_commands() || queued::awaits_memory_check(&core.env, client, command) {
+        if client.awaits_commands() {
             return Next::TurnAway(Obstacle::Later);
         }
         let has_passed_gates = queued::start(core, client, command, args);

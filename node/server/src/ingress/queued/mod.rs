@@ -28,13 +28,12 @@ use crate::client::assembly::Assembly;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
-use crate::eviction::may_refuse_writes;
+use crate::eviction::{is_near_limit, may_refuse_writes};
 use crate::ingress::count_call;
 use crate::ingress::cross_core::owner_of;
 use crate::ingress::queued::plan::Plan;
 use crate::ingress::request::runs_any;
 use crate::mesh::gates::{Admits, Pieces, Refusal};
-use crate::process::env::Env;
 use crate::pubsub;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
@@ -82,10 +81,22 @@ fn may_fill(command: CommandRef) -> bool {
                 || command.group == Group::Generic && !matches!(command.cross_core, CrossCore::Split(_)))
 }
 
-/// Whether a request must wait until the earlier ones of its client have run. A transaction is never refused once it is
-/// queued, so a whole pipeline of them could pass the gates before the first has filled the memory.
-pub(super) fn awaits_memory_check(env: &Env, client: &Client, command: CommandRef) -> bool {
-    may_refuse_writes(env.config()) && client.has_reply_queue() && needs_memory(client, command)
+/// Whether a request must wait until the earlier ones of its client have run. Its parts are never refused once they are
+/// queued, so a whole pipeline of such requests could pass the gates before the first has filled the memory. What a client
+/// sends ahead is limited, so that takes a process that is nearly full, or commands that store much more than they bring.
+fn awaits_memory_check(core: &mut Core, client: &Client, command: CommandRef) -> bool {
+    let may_inflate = |row: CommandRef| {
+        let is_plain = matches!(
+            row.group,
+            Group::String | Group::List | Group::Hash | Group::Set | Group::SortedSet | Group::Stream
+        );
+        row.has(DENYOOM)
+            && (!is_plain || row.name == "setrange" || matches!(row.cross_core, CrossCore::Lend(_)))
+    };
+    may_refuse_writes(core.env.config())
+        && client.has_reply_queue()
+        && needs_memory(client, command)
+        && (is_near_limit(core) || runs_any(client, command, may_inflate))
 }
 
 fn needs_memory(client: &Client, command: CommandRef) -> bool {
@@ -103,6 +114,10 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
         _ => Plan::of_command(core, client, command, args),
     };
     let Some(mut plan) = plan else { return false };
+    if !plan.is_whole() && awaits_memory_check(core, client, command) {
+        client.postpone();
+        return true;
+    }
     let (start, first, is_whole) = (TscInstant::now(), plan.all.pieces[0].core, plan.is_whole());
     let mut queued = queue(core, client, &mut plan);
     // To hold the cores instead would make the next request find them held, too.
