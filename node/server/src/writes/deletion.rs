@@ -101,8 +101,9 @@ pub fn remove_slots(core: &mut Core, slots: &SlotSet) -> Vec<(DbIndex, Slot, Slo
 /// Deletes the keys of `slots`, which another node serves.
 pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
     let name = delete_command(core.env.config().keyspace.lazyfree_lazy_server_del);
+    // An export needs no such records: it ends with the loss of its slots.
+    core.propagation.set_exports(false);
     for (db, _, table) in remove_slots(core, slots) {
-        // An export needs no such records: it ends with the loss of its slots.
         if core.propagation.has_own_targets() || core.propagation.journal().is_on() {
             in_database(core, db, |core| {
                 table.iter().for_each(|entry| core.propagate_deletion(&[name, entry.key()]))
@@ -110,6 +111,7 @@ pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
         }
         core.data.garbage_mut().push_slot(table);
     }
+    core.propagation.set_exports(core.migration.has_exports());
 }
 
 /// After a failover at `since`: deletes the keys of slots that the old master was importing and that never became its

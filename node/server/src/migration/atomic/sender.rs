@@ -49,7 +49,8 @@ impl<'a> Sender<'a> {
     ) -> Result<(), MigrationError> {
         let databases = self.core.borrow().data.keys().in_use();
         for (db, slot) in databases.into_iter().flat_map(|db| slots.iter().map(move |slot| (db, *slot))) {
-            let mut next = (self.core.borrow().data.keys().total_in_slot(slot) > 0).then_some(0);
+            let has_keys = self.core.borrow().data.keys().of(db).is_some_and(|keys| keys.slot_len(slot) > 0);
+            let mut next = has_keys.then_some(0);
             while let Some(from) = next {
                 let mut keys = Vec::new();
                 next = self.walk(db, slot, from, &mut keys, duplicated_bytes);
