@@ -97,3 +97,13 @@ fn the_sum_holds_on_replicas_and_in_rewritten_logs() {
     assert_eq!(digest(&mut server.client()), before);
     check_sum(&mut server.client());
 }
+
+#[test]
+fn cores_copy_slots_with_the_password_of_their_process() {
+    let server = Server::start(2, &["--appendonly", "yes"]);
+    let [mut target, mut source] = [0, 1].map(|core| server.core(core));
+    let id = target.line("CLUSTER MYID").text();
+    expect(&mut source, "SET a 1;CONFIG SET requirepass secret", "+OK");
+    expect(&mut source, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 15495 15495 NODE {id}"), "+OK");
+    wait_until("the slot has moved", || target.line("GET a").text() == "1");
+}

@@ -260,12 +260,15 @@ pub fn patience(core: &Core) -> Duration {
     Duration::from_secs(u64::from(core.env.config().replication.repl_timeout))
 }
 
-/// Like [`connect_to`], and logs in with the credentials that a replica uses for its master.
+/// Like [`connect_to`], and logs in with the credentials that a replica uses for its master. A sibling needs none but
+/// the password of the process.
 pub async fn log_in_to(core: &RefCell<Core>, node: NodeId) -> Result<Link, MigrationError> {
     let mut link = connect_to(core, node).await?;
     let config = core.borrow().env.config().clone();
     if !config.replication.masterauth.is_empty() {
         link.log_in(&config.replication.masteruser, &config.replication.masterauth).await?;
+    } else if !config.security.requirepass.is_empty() && core.borrow().mesh.core_of(node).is_some() {
+        link.log_in("default", &config.security.requirepass).await?;
     }
     Ok(link)
 }
