@@ -4,6 +4,7 @@
 mod acknowledgements;
 mod aggregation;
 mod blocking;
+mod buffers;
 mod caching;
 mod client_moves;
 mod databases;

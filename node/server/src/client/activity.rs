@@ -28,6 +28,8 @@ pub(super) struct Activity {
     write_offset: u64,
     /// WAIT has told it that its writes up to this time may be lost, steady ms.
     told_ms: u64,
+    /// It was logged in before a RESET.
+    pub(super) was_logged_in: bool,
 }
 
 impl Activity {
@@ -38,6 +40,11 @@ impl Activity {
 }
 
 impl Client {
+    #[inline]
+    pub fn has_never_logged_in(&self) -> bool {
+        !self.is_logged_in() && !self.activity.was_logged_in
+    }
+
     /// When it connected, steady ms.
     pub fn created_ms(&self) -> u64 {
         self.activity.created_ms

@@ -178,6 +178,7 @@ impl Client {
         self.options.db = 0;
         (self.options.is_direct, self.options.password) = (false, None);
         self.options.reply_mode = ReplyMode::On;
+        self.activity.was_logged_in |= self.is_logged_in();
         self.login = access.default_login();
     }
 

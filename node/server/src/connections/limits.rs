@@ -8,6 +8,9 @@ use crate::connections::handlers::describe::memory_of;
 use crate::core::Core;
 use crate::replication;
 
+/// As in Valkey. Otherwise anybody who can connect could fill the memory with NOAUTH errors.
+const LIMIT_WITHOUT_LOGIN: BufferLimit = BufferLimit { hard_bytes: 1024, soft_bytes: 0, soft_seconds: 0 };
+
 /// Closes a client whose unsent replies exceed its output buffer limit.
 #[inline]
 pub(super) fn check_output(core: &mut Core, index: u32) {
@@ -15,6 +18,7 @@ pub(super) fn check_output(core: &mut Core, index: u32) {
     let Some(client) = clients.get(index).filter(|client| client.partner().is_none()) else { return };
     let (unsent, limit) = match client.role() {
         Role::Replica => replica_backlog(core, index),
+        _ if client.has_never_logged_in() => (client.unsent() as u64, LIMIT_WITHOUT_LOGIN),
         _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
     };
     let Core { env, clients, telemetry, .. } = core;
