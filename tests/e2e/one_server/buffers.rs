@@ -5,7 +5,7 @@ use std::net::TcpStream;
 
 use kit::wait_until;
 
-use super::{Server, expect, send};
+use super::{Server, expect, next, send};
 
 #[test]
 fn a_client_without_a_login_cannot_pile_up_replies() {
@@ -15,4 +15,17 @@ fn a_client_without_a_login_cannot_pile_up_replies() {
     let mut stranger = TcpStream::connect(("127.0.0.1", server.ingress)).unwrap();
     assert!((0..100).any(|_| stranger.write_all(&b"PING\r\n".repeat(20_000)).is_err()));
     assert_eq!(admin.info("client_output_buffer_limit_disconnections"), "1");
+}
+
+#[test]
+fn the_replies_to_a_pipeline_on_another_core_stop_at_the_output_limit() {
+    let server = Server::start(2, &["--maxmemory", "40mb", "--maxmemory-policy", "allkeys-lru"]);
+    let (mut admin, mut client) = (server.client(), server.client_on(0));
+    admin.lines((0..500).map(|_| format!("RPUSH a {}", "x".repeat(1000))));
+    expect(&mut admin, "CONFIG SET client-output-buffer-limit \"normal 2mb 0 0\"", "+OK");
+    send(&mut client, &format!("CLIENT REPLY OFF;{}CLIENT REPLY ON", "LRANGE a 0 -1;".repeat(10)));
+    assert_eq!(next(&mut client), "+OK");
+    send(&mut client, &["LRANGE a 0 -1"; 400].join(";"));
+    wait_until("it is closed", || admin.info("client_output_buffer_limit_disconnections") != "0");
+    assert_eq!(admin.info("evicted_keys"), "0");
 }

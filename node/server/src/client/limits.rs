@@ -44,7 +44,10 @@ pub fn can_be_evicted(client: &Client) -> bool {
 impl Clients {
     /// Closes the largest connections until the rest is within the limit.
     pub fn evict_clients(&mut self, env: &Env, telemetry: &mut Telemetry) {
-        let Some(limit) = client_limit(env).filter(|limit| self.client_bytes > *limit) else {
+        let Some(limit) = limit_of_all_clients(env)
+            .map(|all| all / env.process().core_count() as u64)
+            .filter(|limit| self.client_bytes > *limit)
+        else {
             return;
         };
         let mut by_size: Vec<(usize, u32)> = Vec::new();
@@ -91,15 +94,15 @@ impl Clients {
     }
 }
 
-/// The limit for this core's connections in bytes, if there is one: an equal share of the limit for the process.
-fn client_limit(env: &Env) -> Option<u64> {
+/// `maxmemory-clients` in bytes, if there is such a limit.
+#[inline]
+pub fn limit_of_all_clients(env: &Env) -> Option<u64> {
     let limits = &env.config().limits;
-    let limit = match limits.maxmemory_clients {
-        0 => return None,
-        bytes @ 1.. => bytes as u64,
+    match limits.maxmemory_clients {
+        0 => None,
+        bytes @ 1.. => Some(bytes as u64),
         // A percentage of `maxmemory`. Without a `maxmemory` there is no limit.
-        _ if limits.maxmemory == 0 => return None,
-        percent => limits.maxmemory / 100 * percent.unsigned_abs(),
-    };
-    Some(limit / env.process().core_count() as u64)
+        _ if limits.maxmemory == 0 => None,
+        percent => Some(limits.maxmemory / 100 * percent.unsigned_abs()),
+    }
 }

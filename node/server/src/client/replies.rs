@@ -209,6 +209,12 @@ impl Client {
         }
     }
 
+    /// Bytes of the replies of siblings that wait for earlier ones.
+    #[inline]
+    pub fn stored_replies(&self) -> usize {
+        self.reply_queue.as_ref().map_or(0, |queue| queue.stored)
+    }
+
     /// Memory of the reply buffers and the queue, in bytes.
     pub fn reply_memory(&self) -> usize {
         self.reply.capacity() + self.reply_queue.as_ref().map_or(0, |queue| queue.memory())

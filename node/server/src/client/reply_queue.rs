@@ -64,6 +64,16 @@ impl ReplyEntry {
     fn done(resp: &[u8]) -> ReplyEntry {
         Short::new(resp).map_or_else(|| ReplyEntry::Done(resp.to_vec()), ReplyEntry::Short)
     }
+
+    /// The size of the reply, if that has an allocation.
+    #[inline]
+    fn stored_len(&self) -> usize {
+        match self {
+            ReplyEntry::Done(resp) => resp.len(),
+            ReplyEntry::Long(long) => long.len(),
+            _ => 0,
+        }
+    }
 }
 
 /// Where the requests of a client are that have no reply yet.
@@ -94,6 +104,8 @@ pub struct ReplyQueue {
     recorded_end: Mark,
     /// Sequence numbers of replies to drop (CLIENT REPLY), ascending.
     muted: VecDeque<u32>,
+    /// The bytes of the complete replies in `entries`.
+    pub(super) stored: usize,
 }
 
 /// Initial capacity, enough for a typical pipeline.
@@ -114,6 +126,7 @@ impl Default for ReplyQueue {
             released_end: (0, 0),
             recorded_end: (0, 0),
             muted,
+            stored: 0,
         }
     }
 }
@@ -122,6 +135,7 @@ impl ReplyQueue {
     /// Adds an entry after everything written to `own`, the client's buffer. Returns its sequence number.
     pub fn push(&mut self, entry: ReplyEntry, own: &Reply, muted: bool) -> u32 {
         self.record_own(own);
+        self.stored += entry.stored_len();
         self.entries.push_back(entry);
         let reply_seq = self.end().wrapping_sub(1);
         if muted {
@@ -211,19 +225,24 @@ impl ReplyQueue {
             *entry = ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::FirstSuccess, parts)));
         }
         match self.entries.get_mut(at) {
-            Some(entry @ (ReplyEntry::Pending | ReplyEntry::Report(_))) => *entry = ReplyEntry::done(resp),
+            Some(ReplyEntry::Pending | ReplyEntry::Report(_)) => self.complete(at, ReplyEntry::done(resp)),
             Some(&mut ReplyEntry::Commit(missing)) => self.expect_commits(reply_seq, missing - 1),
             Some(ReplyEntry::Pieces(_)) => {
                 self.fill_long(reply_seq, Reply::from_encoded(resp.to_vec(), proto), proto)
             }
             Some(ReplyEntry::Gather(gather)) => {
                 if let Some(whole) = gather.add(resp, proto) {
-                    self.entries[at] = ReplyEntry::Done(whole.into_buffer());
+                    self.complete(at, ReplyEntry::Done(whole.into_buffer()));
                 }
             }
             Some(ReplyEntry::Done(_) | ReplyEntry::Short(_) | ReplyEntry::Long(_) | ReplyEntry::Local(_))
             | None => {}
         }
+    }
+
+    fn complete(&mut self, at: usize, entry: ReplyEntry) {
+        self.stored += entry.stored_len();
+        self.entries[at] = entry;
     }
 
     /// Like [`ReplyQueue::fill`], for a large reply.
@@ -232,14 +251,15 @@ impl ReplyQueue {
         match self.entries.get_mut(at) {
             Some(ReplyEntry::Pieces(assembly)) => {
                 if let Some(whole) = assembly.add(long) {
-                    self.entries[at] = match whole.as_plain() {
+                    let entry = match whole.as_plain() {
                         Some(_) => ReplyEntry::Done(whole.into_buffer()),
                         None => ReplyEntry::Long(Box::new(whole)),
                     };
+                    self.complete(at, entry);
                 }
             }
-            Some(entry @ ReplyEntry::Pending) if long.as_plain().and_then(confirming_cores).is_none() => {
-                *entry = ReplyEntry::Long(Box::new(long))
+            Some(ReplyEntry::Pending) if long.as_plain().and_then(confirming_cores).is_none() => {
+                self.complete(at, ReplyEntry::Long(Box::new(long)))
             }
             _ => self.fill(reply_seq, &to_bytes(&long), proto),
         }
@@ -345,13 +365,13 @@ impl ReplyQueue {
         if self.is_muted() {
             self.muted.pop_front();
         }
-        self.entries.pop_front();
+        self.stored -= self.entries.pop_front().map_or(0, |entry| entry.stored_len());
         self.first_seq = self.first_seq.wrapping_add(1);
     }
 
     /// Allocated memory in bytes.
     pub fn memory(&self) -> usize {
-        self.ready.capacity() + self.entries.capacity() * size_of::<ReplyEntry>()
+        self.ready.capacity() + self.stored + self.entries.capacity() * size_of::<ReplyEntry>()
     }
 }
 

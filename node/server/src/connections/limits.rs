@@ -19,7 +19,10 @@ pub(super) fn check_output(core: &mut Core, index: u32) {
     let (unsent, limit) = match client.role() {
         Role::Replica => replica_backlog(core, index),
         _ if client.has_never_logged_in() => (client.unsent() as u64, LIMIT_WITHOUT_LOGIN),
-        _ => (client.unsent() as u64, env.config().limits.client_output_buffer_limit[client.class()]),
+        _ => (
+            (client.unsent() + client.stored_replies()) as u64,
+            env.config().limits.client_output_buffer_limit[client.class()],
+        ),
     };
     let Core { env, clients, telemetry, .. } = core;
     let Some(client) = clients.get_mut(index) else { return };

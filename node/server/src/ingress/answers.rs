@@ -2,18 +2,23 @@
 
 use base::probe::{self, Mark};
 use resp::{Proto, Reply};
+use runtime::log::warning;
 
 use crate::blocking::{WaitResult, finish_blocked};
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::client::limits::limit_of_all_clients;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::ingress::Ingress;
 use crate::mesh::frame;
-use crate::mesh::frame::Answer;
+use crate::mesh::frame::{Answer, Header};
 use crate::mesh::sized_message::SizedMessage;
 use crate::process::session::SessionId;
 use crate::tracking;
+
+/// The requests that a client may send ahead bound the smaller replies well enough.
+const COUNTED_MIN: usize = 1024;
 
 impl Ingress {
     fn answer_own(&mut self, clients: &mut Clients, session: SessionId, reply_seq: u32, reply: &Reply) {
@@ -88,6 +93,38 @@ impl Ingress {
         }
         put_back(clients, client);
     }
+}
+
+/// Closes a client whose replies from this core exceed its limits in one iteration, and drops the rest. Its own core would
+/// notice that only when a whole pipeline has run here.
+#[inline]
+pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply) {
+    let session = header.session;
+    if reply.len() < COUNTED_MIN || !header.is_limited {
+        return;
+    }
+    let (limit, of_all) =
+        (core.env.config().limits.client_output_buffer_limit[0], limit_of_all_clients(&core.env));
+    if limit.hard_bytes == 0 && of_all.is_none() {
+        return;
+    }
+    let is_over = |bytes| limit.is_over_hard(bytes) || of_all.is_some_and(|most| bytes as u64 > most);
+    let (bytes, is_closed) = core.ingress.answered.entry(session).or_default();
+    if !is_over(*bytes) {
+        *bytes += reply.len();
+        return;
+    }
+    if !std::mem::replace(is_closed, true) {
+        warning!("A client of core {} is closed for overcoming of output buffer limits.", session.core);
+        core.telemetry.count_output_buffer_disconnection();
+        match session.core == core.env.index() {
+            true if core.clients.is_current(session) => core.clients.close(session.index),
+            true => {}
+            false => core.mesh.send(session.core, || Message::CloseClients(vec![session])),
+        }
+    }
+    reply.clear();
+    reply.raw(b"-ERR the command has run, but its reply exceeds the output buffer limit\r\n");
 }
 
 /// Sends the reply of a forwarded command to the core that has the client's connection.

@@ -108,6 +108,7 @@ fn defer(core: &mut Core, to: u16, piece: &mut Piece, joint: JointAnswer) {
 /// Passes the answers on, once it is known what the replies of this iteration wait for.
 #[inline]
 pub fn send_deferred(Core { ingress, mesh, held_replies, .. }: &mut Core) {
+    ingress.answered.clear();
     for Deferred { to, mut frames, joint } in ingress.deferred.drain(..) {
         let Some((joint, logs)) = joint else {
             held_replies.send_reads(mesh, to, frames);

@@ -145,6 +145,7 @@ pub(super) fn header_of(
         may_refuse: !client.undoes_pop(),
         warrant: None,
         no_touch: client.is_no_touch(),
+        is_limited: client.is_evictable() && !client.is_muted() && !client.is_subscriber(),
         hops: 0,
         step: 0,
     }

@@ -172,6 +172,9 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
     set_log_client(core, header.session, noted);
     if !reply.is_empty() {
         core.telemetry.finish_request(reply.len());
+        if header.kind == Kind::Run {
+            answers::limit_replies(core, header, reply);
+        }
         match core.overtakes_shares(header.command(), header.slot)
             && header.kind == Kind::Run
             // An invalidation must not overtake the reply that it is about.

@@ -35,6 +35,8 @@ mod slot_scripts;
 mod tests;
 mod watch;
 
+use std::collections::BTreeMap;
+
 pub use answers::{answer, end_wait, take_replies};
 use bytes::Bytes;
 use commands::Args;
@@ -76,6 +78,8 @@ pub struct Ingress {
     /// Replies that this core has written for a client of its own while another request of that client was running.
     own_replies: Vec<(SessionId, u32, Reply)>,
     deferred: Vec<deferred::Deferred>,
+    /// For `answers::limit_replies`: the bytes that each client has got in this iteration, and whether it was closed.
+    answered: BTreeMap<SessionId, (usize, bool)>,
     log_waiters: log_order::LogWaiters,
 }
 

@@ -77,6 +77,8 @@ pub struct Header {
     pub warrant: Option<u32>,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,
+    /// Whether the output limits of normal clients apply to its reply, and `maxmemory-clients`.
+    pub is_limited: bool,
     /// How often the command was forwarded because its slot had moved.
     pub hops: u8,
 }
@@ -124,6 +126,9 @@ const CONFINED: u8 = 16;
 /// Flag for [`Header::may_refuse`].
 const MAY_REFUSE: u8 = 32;
 
+/// Flag for [`Header::is_limited`].
+const LIMITED: u8 = 64;
+
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
@@ -169,6 +174,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
         (header.tracks, TRACKS),
         (header.counts, COUNTS),
         (header.no_touch, NO_TOUCH),
+        (header.is_limited, LIMITED),
         (header.warrant.is_some(), CONFINED),
         (header.may_refuse, MAY_REFUSE),
     ];
@@ -255,6 +261,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         may_refuse: flags & MAY_REFUSE != 0,
         warrant: (flags & CONFINED != 0).then(|| u32::from_le_bytes(number(fixed, 35))),
         no_touch: flags & NO_TOUCH != 0,
+        is_limited: flags & LIMITED != 0,
         hops: fixed[28],
         step: u32::from_le_bytes(number(fixed, 31)),
         db: u16::from_le_bytes(number(fixed, 29)),
@@ -379,6 +386,7 @@ mod tests {
             may_refuse: true,
             warrant: Some(6),
             no_touch: false,
+            is_limited: true,
             db: 3,
             hops: 2,
             step: 4,

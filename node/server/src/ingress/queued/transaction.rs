@@ -17,7 +17,7 @@ use crate::eviction::make_room;
 use crate::ingress::cross_core::slot_of;
 use crate::ingress::forwarded::{admit_frame, context_of, each_frame};
 use crate::ingress::queued::{is_message, is_sharded};
-use crate::ingress::{count_call, deferred};
+use crate::ingress::{answers, count_call, deferred};
 use crate::mesh::frame::{self, Header, Words};
 use crate::mesh::gates::{Admits, Piece};
 use crate::process::session::SessionId;
@@ -44,6 +44,7 @@ pub(super) fn run_piece(
         if let Err(error) = run_whole(core, piece, &first, reply) {
             core.telemetry.fail(reply, (0, 0), &error);
         }
+        answers::limit_replies(core, &first, reply);
     } else {
         // See `client::assembly`.
         reply.raw(&piece.core.to_le_bytes());
