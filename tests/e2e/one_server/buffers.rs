@@ -1,6 +1,6 @@
 //! The limits of a client's buffers hold whichever cores run its requests.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 
 use kit::wait_until;
@@ -28,4 +28,16 @@ fn the_replies_to_a_pipeline_on_another_core_stop_at_the_output_limit() {
     send(&mut client, &["LRANGE a 0 -1"; 400].join(";"));
     wait_until("it is closed", || admin.info("client_output_buffer_limit_disconnections") != "0");
     assert_eq!(admin.info("evicted_keys"), "0");
+}
+
+#[test]
+fn a_client_can_use_as_much_of_maxmemory_clients_as_the_other_cores_leave() {
+    let server = Server::start(4, &["--maxmemory-clients", "16mb"]);
+    let [mut first, mut second] = [0, 1].map(|core| server.client_on(core));
+    let queue = format!("MULTI;{}", vec![format!("ECHO {}", "x".repeat(50_000)); 200].join(";"));
+    expect(&mut first, &queue, "+QUEUED");
+    // The connection may be closed before it has sent all.
+    let mut stream = TcpStream::connect(("127.0.0.1", server.process.port + 1)).unwrap();
+    _ = stream.write_all(queue.replace(';', "\r\n").as_bytes());
+    wait_until("one is closed", || second.info("evicted_clients") != "0");
 }

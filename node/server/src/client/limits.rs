@@ -6,6 +6,7 @@
 //! ("Client eviction", redis.io/docs/latest/develop/reference/clients/).
 
 use std::cmp::Reverse;
+use std::sync::atomic::Ordering::Relaxed;
 
 use config::BufferLimit;
 use runtime::log::{notice, warning};
@@ -14,6 +15,9 @@ use crate::client::Clients;
 use crate::client::connection::{Client, Role};
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
+
+/// A core tells the others of its connections' memory when that has changed by this part of its share.
+const PUBLISHED_STEPS: u64 = 8;
 
 /// Closes a client that exceeds its output buffer limit, because it does not read fast enough.
 pub fn close_slow_reader(client: &mut Client) {
@@ -42,14 +46,25 @@ pub fn can_be_evicted(client: &Client) -> bool {
 }
 
 impl Clients {
-    /// Closes the largest connections until the rest is within the limit.
+    /// Closes the largest connections until the rest is within what the siblings leave of the limit, or an equal share of it.
     pub fn evict_clients(&mut self, env: &Env, telemetry: &mut Telemetry) {
-        let Some(limit) = limit_of_all_clients(env)
-            .map(|all| all / env.process().core_count() as u64)
-            .filter(|limit| self.client_bytes > *limit)
-        else {
+        let Some(limit) = limit_of_all_clients(env) else { return };
+        let (total, share) = (env.process().client_bytes(), limit / env.process().core_count() as u64);
+        if self.client_bytes > share {
+            let left = limit.saturating_sub(total.load(Relaxed) - self.published_bytes);
+            self.evict_down_to(share.max(left), telemetry);
+        }
+        // Only now, or a sibling would close its own clients for those that are gone.
+        if self.client_bytes.abs_diff(self.published_bytes) > share / PUBLISHED_STEPS {
+            total.fetch_add(self.client_bytes.wrapping_sub(self.published_bytes), Relaxed);
+            self.published_bytes = self.client_bytes;
+        }
+    }
+
+    fn evict_down_to(&mut self, limit: u64, telemetry: &mut Telemetry) {
+        if self.client_bytes <= limit {
             return;
-        };
+        }
         let mut by_size: Vec<(usize, u32)> = Vec::new();
         let open = self.table.iter().filter(|client| can_be_evicted(client));
         open.for_each(|client| by_size.push((client.counted_bytes, client.index())));

@@ -101,6 +101,8 @@ pub struct Clients {
     missed_kills: Vec<Vec<Vec<u8>>>,
     /// Memory of all connections in bytes; counted only if `maxmemory-clients` limits it.
     client_bytes: u64,
+    /// As much of it as the siblings know of.
+    published_bytes: u64,
     pushed: Pushed,
     moves: Moves,
     /// How many of the connections lead to the master, each for a relayed client.
@@ -122,6 +124,7 @@ impl Clients {
             resumed_pushes: ResumedPushes::default(),
             missed_kills: Vec::new(),
             client_bytes: 0,
+            published_bytes: 0,
             pushed: Pushed::default(),
             moves: Moves::default(),
             links: 0,

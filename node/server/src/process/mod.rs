@@ -101,6 +101,7 @@ pub struct Process {
     suspended_scripts: AtomicUsize,
     core_states: CoreStates,
     client_moves: ClientMoves,
+    client_bytes: AtomicU64,
     log_bursts: Arc<Bursts>,
     stopping: AtomicBool,
     /// The number of cores that are still loading their data.
@@ -133,6 +134,7 @@ impl Process {
             suspended_scripts: AtomicUsize::new(0),
             core_states: CoreStates::new(cores.len()),
             client_moves: ClientMoves::new(cores.len()),
+            client_bytes: AtomicU64::new(0),
             run_id,
             executable,
             config_file,
@@ -263,6 +265,11 @@ impl Process {
     /// The moves of connections between the cores.
     pub fn client_moves(&self) -> &ClientMoves {
         &self.client_moves
+    }
+
+    /// About how much memory of all cores counts for `maxmemory-clients`.
+    pub fn client_bytes(&self) -> &AtomicU64 {
+        &self.client_bytes
     }
 
     /// Whether the process has an ingress.

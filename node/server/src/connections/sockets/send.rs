@@ -82,7 +82,6 @@ impl Flusher {
         for index in queue.drain(..) {
             self.flush_client(core, ring, index, start);
         }
-        core.clients.evict_clients(&core.env, &mut core.telemetry);
         let now_ms = core.env.steady_ms();
         core.clients.reuse_flush_queue(queue);
         let limits_ns = [if is_quiet { 0 } else { DELAY_NS }, DELAY_OF_QUEUED.as_nanos() as u64];
@@ -102,6 +101,7 @@ impl Flusher {
         while let Some(index) = self.closed.pop_first() {
             core.free_client(index);
         }
+        core.clients.evict_clients(&core.env, &mut core.telemetry);
     }
 
     /// The longest time that the core may sleep. Delayed replies are sent after an iteration in which nothing arrived.
