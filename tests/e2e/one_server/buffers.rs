@@ -41,3 +41,17 @@ fn a_client_can_use_as_much_of_maxmemory_clients_as_the_other_cores_leave() {
     _ = stream.write_all(queue.replace(';', "\r\n").as_bytes());
     wait_until("one is closed", || second.info("evicted_clients") != "0");
 }
+
+#[test]
+fn the_query_buffer_limit_counts_queued_commands_and_spares_a_pipeline_that_only_waits_for_other_cores() {
+    let server = Server::start(2, &["--client-query-buffer-limit", "1mb"]);
+    let mut client = server.client_on(0);
+    let key = format!("{{a}}{}", "x".repeat(5000));
+    expect(&mut client, &format!("RPUSH {key}{}", " 1".repeat(1000)), ":1000");
+    expect(&mut client, &vec![format!("BLPOP {key} 0"); 1000].join(";"), "*[{a}");
+    expect(&mut client, "MULTI", "+OK");
+    assert!((0..300).any(|_| {
+        send(&mut client, &format!("GET {key}"));
+        client.read().is_none()
+    }));
+}

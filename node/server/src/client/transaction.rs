@@ -36,6 +36,7 @@ pub struct Transaction {
     queue: Vec<Queued>,
     /// Their memory, in bytes.
     queue_bytes: usize,
+    argument_bytes: usize,
     /// The database that the last SELECT among them names.
     selected: Option<DbIndex>,
     /// A command could not be queued: EXEC will fail.
@@ -94,6 +95,7 @@ impl Transaction {
     pub fn push(&mut self, queued: Queued, slot: Option<Slot>) {
         self.cross_slot |= slot.is_some_and(|slot| *self.slot.get_or_insert(slot) != slot);
         self.queue_bytes += queued.memory();
+        self.argument_bytes += queued.args.iter().map(Bytes::len).sum::<usize>();
         self.queue.push(queued);
     }
 
@@ -105,6 +107,11 @@ impl Transaction {
     /// The queued commands.
     pub fn queue(&self) -> &[Queued] {
         &self.queue
+    }
+
+    /// The length of all their arguments.
+    pub fn argument_bytes(&self) -> usize {
+        self.argument_bytes
     }
 
     /// The queued commands, to run them.

@@ -309,6 +309,7 @@ impl Core {
             client.open_transaction().select(db);
         }
         client.reply_mut().simple("QUEUED");
+        request::check_query_buffer(&self.env, &mut self.telemetry, client);
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use smallvec::SmallVec;
 use crate::client::connection::{Client, Closing};
 use crate::client::input::{Input, Next};
 use crate::client::relayed::RELAY_BUFFER;
+use crate::client::transaction::Transaction;
 use crate::connections::limits;
 use crate::core::Core;
 use crate::core::message::Message;
@@ -275,6 +276,8 @@ impl Core {
             || client.is_postponed() && !self.group.role().serves() && client.input_len() >= RELAY_BUFFER
             || client.awaits_relay() && self.clients.is_backed_up(client)
             || client.is_moving()
+            // It may really be blocked, and is then not seen to disconnect. So this is the last resort.
+            || client.awaits_sibling() && client.input_len() >= self.env.config().limits.client_query_buffer_limit / 4
             || self.blocked.has_read_enough(&self.data, client)
     }
 }
@@ -306,9 +309,10 @@ fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: Protoco
     client.close(Closing::AfterReply);
 }
 
-/// Closes a client whose unfinished request exceeds `client-query-buffer-limit`.
-fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
-    if client.input_len() > env.config().limits.client_query_buffer_limit {
+/// Closes a client whose requests that have not run exceed `client-query-buffer-limit`.
+pub(super) fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
+    let queued = client.transaction().map_or(0, Transaction::argument_bytes);
+    if !client.is_closed() && client.input_len() + queued > env.config().limits.client_query_buffer_limit {
         runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer());
         telemetry.count_query_buffer_disconnection();
         client.shut();
