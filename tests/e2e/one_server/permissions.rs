@@ -176,3 +176,12 @@ fn a_transaction_does_not_change_the_rules_for_an_earlier_script() {
         assert_eq!(lines.map(|_| super::next(client))[0], format!(":{count}"));
     }
 }
+
+#[test]
+fn the_log_describes_a_client_of_another_core_in_the_usual_form() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client_on(0);
+    expect(&mut client, "ACL SETUSER u on nopass ~* +@all -get;AUTH u x", "+OK");
+    expect(&mut client, "EVAL \"redis.call('GET', KEYS[1])\" 1 a", "-ERR ACL");
+    assert!(ask(&mut client, "ACL LOG").contains("core=0"));
+}

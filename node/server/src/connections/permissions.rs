@@ -158,12 +158,11 @@ pub fn refuse_call(core: &mut Core, call: &Call<'_>, denial: Denial) -> Error {
     Error::text(format!("NOPERM {}", denial.message(user, &call.command)))
 }
 
-/// The description of a client for ACL LOG; empty for the client whose command is running.
+/// The description of a client for ACL LOG, whose readers expect pairs of names and values. One that is running or on another
+/// core has only its core.
 fn session_line(core: &mut Core, session: SessionId) -> String {
-    if session.core != core.env.index() {
-        return format!("client {} of core {}", session.index, session.core);
-    }
-    let Some(client) = core.clients.take(session) else { return String::new() };
+    let client = (session.core == core.env.index()).then(|| core.clients.take(session)).flatten();
+    let Some(client) = client else { return format!("core={}", session.core) };
     let line = describe::describe(core, &client);
     core.clients.put(client);
     line
