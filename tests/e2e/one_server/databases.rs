@@ -126,8 +126,8 @@ fn a_queued_command_is_routed_by_the_keys_of_its_database() {
 }
 
 #[test]
-fn flushdb_does_not_cancel_the_save_of_another_database() {
-    for (saved, flushed) in [(1, 0), (0, 1)] {
+fn flushdb_does_not_cancel_a_save() {
+    for (saved, flushed) in [(1, 0), (0, 1), (0, 0)] {
         let server = Server::start(4, &["--rdb-key-save-delay", "300000"]);
         let client = &mut server.client();
         expect(client, &format!("SELECT {saved};MSET {{a}}1 1 {{a}}2 1;SELECT {flushed};SET b 1"), "+OK");

@@ -122,7 +122,6 @@ impl Core {
                 || self.cluster.unsettled_moves().next().is_some());
         states.set(own, CoreState::StopsScripts, stops);
         states.set(own, CoreState::HasReplicas, self.cluster.has_replicas());
-        states.set(own, CoreState::HasDatabases, self.data.keys().span() > 1);
     }
 
     /// Continues eviction, and holds back writes while siblings are behind with their messages.

@@ -18,11 +18,9 @@ pub enum CoreState {
     HasMonitors,
     /// Some of them are clients of the ingress, and so get the commands of all cores.
     HasIngressMonitors,
-    /// It may have keys outside database 0.
-    HasDatabases,
 }
 
-const STATES: usize = CoreState::HasDatabases as usize + 1;
+const STATES: usize = CoreState::HasIngressMonitors as usize + 1;
 
 /// The states of all cores. They rarely change, and each core changes only its own.
 pub struct CoreStates {

@@ -7,7 +7,6 @@ use store::{DbIndex, Keyspace};
 
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
-use crate::process::CoreState;
 use crate::writes::key_exists;
 use crate::writes::observers::BulkChange;
 
@@ -54,12 +53,8 @@ pub fn change_databases(core: &mut Core, change: DatabaseChange) {
     let keys = core.data.keys();
     let selected = keys.selected();
     let keeps_indexes = selected != 0 && core.data.indexes().names().next().is_some();
-    let process = core.env.process();
-    // To flush all frees the memory at once, but would cancel a save that has the other databases of the siblings.
-    let is_needed = core.data.snapshots().would_flush_cancel()
-        && process.core_count() > 1
-        && (selected != 0 || process.any_core(CoreState::HasDatabases));
-    let leaves_nothing = keys.len() == keys.sum(Keyspace::len) && !is_needed;
+    // To flush all frees the memory at once, but would cancel a save or a full synchronization.
+    let leaves_nothing = keys.len() == keys.sum(Keyspace::len) && !core.data.snapshots().would_flush_cancel();
     match change {
         DatabaseChange::FlushAll => flush_all(core),
         DatabaseChange::FlushSelected if leaves_nothing && !keeps_indexes => flush_all(core),
