@@ -45,6 +45,16 @@ fn a_save_on_the_port_of_one_core_has_all_of_a_transaction() {
 }
 
 #[test]
+fn a_save_point_counts_the_changes_of_all_cores_and_lastsave_follows_any_save() {
+    let pair = Pair::start(&["--save", "1 4"]);
+    for keys in ["a 1 b 1 c 1 d 1", "a 2 a 3 a 4 a 5"] {
+        let time = pair.ask("LASTSAVE");
+        pair.ask(&format!("MSET {keys}"));
+        wait_until("it has saved", || pair.ask("LASTSAVE") != time);
+    }
+}
+
+#[test]
 fn a_core_that_has_not_changed_keeps_its_file() {
     let mut pair = Pair::start(&[]);
     assert_eq!([pair.ask("MSET a 1 b 1"), pair.ask("SAVE"), pair.ask("SET b 2")], ["+OK"; 3]);

@@ -123,6 +123,8 @@ pub enum Merge {
     Sum,
     /// The minimum: the process is as far as its slowest core.
     Min,
+    /// The greatest.
+    Max,
     /// The arrays, concatenated.
     Join,
     /// The same, up to the number of elements that the argument at this index gives.

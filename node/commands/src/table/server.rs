@@ -130,7 +130,7 @@ pub(super) const ROWS: &[Command] = &[
         since: "1.0.0",
         summary: "Returns when the keys were last saved.",
         tips: &["nondeterministic_output"],
-        cross_core: CrossCore::AllCores(Merge::Min, 0),
+        cross_core: CrossCore::AllCores(Merge::Max, 0),
         run: Run::Server(ServerCommand::Lastsave),
         ..ROW
     },

@@ -108,7 +108,7 @@ pub(super) fn reply_merge(merge: Merge, config: &Config, args: &Args<'_>) -> Rep
         Merge::Loaded if config.ringmaster.ingress_parallel_scripts == config::ParallelScripts::Yes => {
             ReplyMerge::Min
         }
-        Merge::Loaded => ReplyMerge::Max,
+        Merge::Max | Merge::Loaded => ReplyMerge::Max,
     }
 }
 

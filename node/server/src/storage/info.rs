@@ -71,7 +71,8 @@ fn add_rdb(core: &Core, fields: &mut Fields) {
         "rdb_bgsave_in_progress",
         core.saves.running().is_some() || core.replication.is_sending_snapshot(),
     );
-    fields.min("rdb_last_save_time", results.last_s);
+    // A save is of all cores, even if it skips those that have not changed.
+    fields.max("rdb_last_save_time", results.last_s);
     fields.min("rdb_last_bgsave_status", status(results.last_ok));
     fields.max("rdb_last_bgsave_time_sec", seconds(results.last_took_s));
     fields.max("rdb_current_bgsave_time_sec", seconds(core.saves.running().map(|(_, s)| s)));

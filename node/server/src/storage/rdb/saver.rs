@@ -19,7 +19,10 @@ pub(super) fn saved_functions(scripting: &Scripting) -> Vec<Bytes> {
 }
 
 pub(super) fn is_save_due(core: &Core) -> bool {
-    core.saves.is_due(core.data.dirty(), &core.env.config().persistence.save)
+    // The ingress is one server. When its changes reach a save point, some core has at least its share of them.
+    let process = core.env.process();
+    let cores = if process.has_ingress() { process.core_count() as u64 } else { 1 };
+    core.saves.is_due(core.data.dirty().saturating_mul(cores), &core.env.config().persistence.save)
 }
 
 /// What the RDB file holds, and its path, if this core has written it and has not changed since.
