@@ -81,14 +81,14 @@ fn take_step(core: &mut Core) {
         }
         Some(Action::Save(plan)) => {
             let is_due = core.saves.is_scheduled() || core.saves.is_running();
-            if !is_due || core.busy_script_error().is_none() {
-                let is_saved = !is_due || save_final_snapshot(core);
+            if let Some(is_saved) = if is_due { save_final_snapshot(core) } else { Some(true) } {
                 report_ready(core, plan, is_saved);
             }
         }
         Some(Action::SaveAgain(plan)) => {
-            let has_snapshot = save_final_snapshot(core);
-            core.shutdown.enter(Step::Ready { plan, has_snapshot });
+            if let Some(has_snapshot) = save_final_snapshot(core) {
+                core.shutdown.enter(Step::Ready { plan, has_snapshot });
+            }
         }
     }
     // A shutdown can be cancelled before this core has taken any step.
@@ -152,11 +152,20 @@ fn store_aof(core: &mut Core, plan: Plan) -> bool {
     true
 }
 
-fn save_final_snapshot(core: &mut Core) -> bool {
-    notice!("Saving the final RDB snapshot before exiting.");
-    let saved = save_despite_running(core, Scope::Changed);
-    if saved.is_err() && !core.env.process().is_stopping() {
-        warning!("Error trying to save the DB, can't exit.");
+/// Returns whether that has worked; `None` while a script is in the way, which may have begun during the wait for the lock.
+fn save_final_snapshot(core: &mut Core) -> Option<bool> {
+    if core.busy_script_error().is_some() {
+        return None;
     }
-    saved.is_ok()
+    notice!("Saving the final RDB snapshot before exiting.");
+    match save_despite_running(core, Scope::Changed) {
+        Ok(()) => Some(true),
+        Err(error) if error.code() == "BUSY" => None,
+        Err(_) => {
+            if !core.env.process().is_stopping() {
+                warning!("Error trying to save the DB, can't exit.");
+            }
+            Some(false)
+        }
+    }
 }
