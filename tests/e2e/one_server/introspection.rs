@@ -132,3 +132,14 @@ fn a_client_that_watches_keys_of_several_cores_counts_once() {
         assert_eq!(client.info("watching_clients"), count, "{lines}");
     }
 }
+
+#[test]
+fn a_command_is_slow_whichever_core_does_the_work() {
+    let server = Server::start(2, &["--slowlog-log-slower-than", "5000"]);
+    let mut client = server.client_on(0);
+    expect(&mut client, "DEBUG POPULATE 500000 {a};SLOWLOG RESET;KEYS *[0-9]*none*", "*[]");
+    assert!(client.line("SLOWLOG GET").to_string().contains("*none*"));
+    let stats = client.line("INFO commandstats").text();
+    let time = stats.split_once("cmdstat_keys:calls=1,usec=").and_then(|(_, rest)| rest.split(',').next());
+    assert!(time.unwrap().parse::<u64>().unwrap() >= 5000, "{stats}");
+}

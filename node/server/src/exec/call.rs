@@ -214,7 +214,7 @@ impl Core {
                         CommandRun { command, args, start, failed: outcome.is_err(), is_nested },
                     )
                 }
-                false => drop(self.telemetry.add_run_time(command, start.elapsed_ns())),
+                false => self.telemetry.count_part(&self.env, command, args, start.elapsed_ns()),
             }
             self.telemetry.record_hot_keys(
                 command,

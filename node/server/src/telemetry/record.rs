@@ -10,6 +10,7 @@ use runtime::clock::{CommandTimer, TscInstant};
 use crate::process::env::Env;
 use crate::telemetry::Telemetry;
 use crate::telemetry::commandlog::LogReason;
+use crate::telemetry::stats::LONG_PART_US;
 
 /// A command that has run.
 #[derive(Clone, Copy)]
@@ -50,6 +51,18 @@ impl Telemetry {
         if self.slot_stats.is_on() && !is_nested {
             self.slot_stats.add_run_time(us);
         }
+        self.note_if_slow(env, command, args, elapsed_ns);
+    }
+
+    /// Counts the time of a part of a command whose call another core counts. Only a long part is shown by itself.
+    pub fn count_part(&mut self, env: &Env, command: CommandRef, args: &Args<'_>, elapsed_ns: u64) {
+        if self.add_run_time(command, elapsed_ns) >= LONG_PART_US {
+            self.note_if_slow(env, command, args, elapsed_ns);
+        }
+    }
+
+    #[inline(always)]
+    fn note_if_slow(&mut self, env: &Env, command: CommandRef, args: &Args<'_>, elapsed_ns: u64) {
         if env.config().insight.latency_monitor_threshold > 0 {
             let event = if command.has(table::FAST) { "fast-command" } else { "command" };
             self.note_latency(env, event, Duration::from_nanos(elapsed_ns));

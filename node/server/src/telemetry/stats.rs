@@ -9,6 +9,9 @@ use crate::telemetry::Ways;
 use crate::telemetry::loop_stats::LoopStats;
 use crate::telemetry::run_times::RunTimes;
 
+/// From this time on, the statistics and logs of a core show its parts of commands that other cores count.
+pub(super) const LONG_PART_US: u64 = 5000;
+
 /// What active defragmentation has done.
 #[derive(Default, Clone, Copy)]
 pub(super) struct DefragCounts {
@@ -274,7 +277,8 @@ impl Stats {
 
     /// All commands with counts, and their counters.
     pub fn by_command(&self) -> impl Iterator<Item = (CommandRef, &CommandStats)> {
-        let counted = |s: &CommandStats| s.calls + s.rejected + s.failed > 0;
+        let counted =
+            |s: &CommandStats| s.calls + s.rejected + s.failed > 0 || s.microseconds >= LONG_PART_US;
         let rows = self.commands_by_id.iter().enumerate().filter(move |(_, stats)| counted(stats));
         rows.filter_map(|(id, stats)| Some((CommandRef::by_id(id as u16)?, stats)))
     }
