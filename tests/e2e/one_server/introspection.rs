@@ -143,3 +143,16 @@ fn a_command_is_slow_whichever_core_does_the_work() {
     let time = stats.split_once("cmdstat_keys:calls=1,usec=").and_then(|(_, rest)| rest.split(',').next());
     assert!(time.unwrap().parse::<u64>().unwrap() >= 5000, "{stats}");
 }
+
+#[test]
+fn an_error_counts_once_and_only_if_the_client_gets_it() {
+    let server = Server::start(3, &[]);
+    let (mut client, mut victim) = (server.client_on(0), server.client_on(1));
+    let line = victim.line("CLIENT INFO").text();
+    let address = line.split(' ').find_map(|field| field.strip_prefix("addr=")).unwrap();
+    expect(&mut client, &format!("CONFIG RESETSTAT;CLIENT KILL {address}"), "+OK");
+    for failing in ["WAIT x y", "FLUSHALL NOW", "MULTI;SCRIPT LOAD (;EXEC"] {
+        expect(&mut client, &format!("{failing};PING"), "+PONG");
+    }
+    assert_eq!(client.info("total_error_replies"), "3");
+}

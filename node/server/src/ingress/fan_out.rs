@@ -184,7 +184,9 @@ pub(super) fn reply_of_part(
     let outcome = run_server_part(core, client, command, args, place);
     mem::swap(client.reply_mut(), &mut part);
     if let Err(error) = outcome {
-        core.telemetry.fail(&mut part, (0, 0), &error);
+        // The part of another core may still succeed.
+        let is_final = plan_of(&core.env, command, args) != Some(Plan::Parts(ReplyMerge::FirstSuccess));
+        core.telemetry.fail_part(&mut part, (0, 0), &error, is_final);
     }
     part
 }

@@ -167,7 +167,7 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         Err(obstacle) => refuse_forwarded(core, header, obstacle),
     };
     if let Err(error) = outcome {
-        core.telemetry.fail(reply, (0, 0), &error);
+        core.telemetry.fail_part(reply, (0, 0), &error, header.counts);
     }
     set_log_client(core, header.session, noted);
     if !reply.is_empty() {

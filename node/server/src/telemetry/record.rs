@@ -134,8 +134,16 @@ impl Telemetry {
     /// Counts an error and replies with it. What the failed command has written to `reply` since `mark` is dropped: a
     /// handler may find an error after it began its reply.
     pub fn fail(&mut self, reply: &mut Reply, mark: (usize, usize), error: &Error) {
+        self.fail_part(reply, mark, error, true);
+    }
+
+    /// The same for a part of a command. Only one part `counts`, because the client gets one error.
+    pub fn fail_part(&mut self, reply: &mut Reply, mark: (usize, usize), error: &Error, counts: bool) {
+        if counts {
+            self.count_error(error);
+        }
         reply.truncate(mark);
-        self.reply_error(reply, error);
+        reply.error(error.as_str());
     }
 
     /// Counts the errors of a completed script, by their codes. If it `failed`, its reply is one of these errors, and

@@ -143,7 +143,7 @@ fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: 
     let parts = core.on_cores(&cores, |core| {
         let mut reply = Reply::new(proto);
         if let Err(error) = with_internal_client(core, &mut reply, context, run) {
-            core.telemetry.fail(&mut reply, (0, 0), &error);
+            core.telemetry.fail_part(&mut reply, (0, 0), &error, core.env.index() == own);
         }
         Parcel::new(|| to_bytes(&reply))
     });

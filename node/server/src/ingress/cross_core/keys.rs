@@ -132,7 +132,7 @@ pub(super) fn run_as_job(
         amend(core);
     });
     if let Err(error) = ran {
-        core.telemetry.fail(&mut reply, mark, &error);
+        core.telemetry.fail_part(&mut reply, mark, &error, context.counts);
     }
     set_log_client(core, context.session, noted);
     let copy = |block: &Block| Block {

@@ -115,7 +115,7 @@ fn run_steps(core: &mut Core, piece: &Piece, reply: &mut Reply) {
         if is_message(command) {
             deliver(core, &header, args, reply);
         } else if let Err(error) = core.run_data(reply, command, args, slot, context_of(&header, false)) {
-            core.telemetry.fail(reply, mark, &error);
+            core.telemetry.fail_part(reply, mark, &error, header.counts);
         }
         let len = reply.len() - reply.len_at(mark);
         core.telemetry.finish_request(len);
