@@ -17,6 +17,7 @@ mod moved_memory;
 mod open_slots;
 mod order;
 mod permissions;
+mod reconnection;
 mod replica_cores;
 mod replicas;
 mod roles;

@@ -10,7 +10,7 @@ pub(super) const ROWS: &[Command] = &[
         flags: ADMIN | NOSCRIPT | STALE,
         group: Group::Server,
         since: "6.2.0",
-        summary: "Refused: in a cluster CLUSTER FAILOVER does this.",
+        summary: "Swaps roles with a replica of the ingress. In a cluster, use CLUSTER FAILOVER.",
         cross_core: CrossCore::Exclusive,
         run: Run::Server(ServerCommand::Failover),
         ..ROW

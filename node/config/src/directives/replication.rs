@@ -40,7 +40,8 @@ group! {
     /// Port that a replica reports to its master. 0 reports the listening port.
     replica_announce_port: AnnouncedPorts =
         special("replica-announce-port", Kind::Ports, "0").alias("slave-announce-port");
-    /// Keep applying the replication stream when writes to disk fail.
+    /// Keep applying the replication stream when writes to disk fail. A process that follows a master as a whole
+    /// always does.
     replica_ignore_disk_write_errors: bool =
         yes_no("replica-ignore-disk-write-errors", "no");
     /// Send a full sync directly to the socket, without an RDB file.
@@ -48,9 +49,10 @@ group! {
     /// Seconds to wait for more replicas before a diskless sync starts.
     repl_diskless_sync_delay: u32 = number("repl-diskless-sync-delay", 0, INT_MAX, "5");
     /// Start a diskless sync without further delay when this many replicas wait. 0 always waits for the full delay.
+    /// Only replicas that are connected to the same core count, and share a snapshot.
     repl_diskless_sync_max_replicas: u32 =
         number("repl-diskless-sync-max-replicas", 0, INT_MAX, "0");
-    /// With `swapdb`, INFO on a replica reports a full sync as `async_loading` instead of `loading`. The replica serves
+    /// With `swapdb`, INFO on a replica core reports a full sync as `async_loading` instead of `loading`. The replica serves
     /// reads during a full sync regardless of this setting.
     repl_diskless_load: DisklessLoad =
         one_of("repl-diskless-load", DisklessLoad::WORDS, "disabled").not_while_loading();
@@ -72,7 +74,8 @@ group! {
     /// Maximum lag in seconds of a replica that counts for `min-replicas-to-write`.
     min_replicas_max_lag: u32 =
         number("min-replicas-max-lag", 0, INT_MAX, "10").alias("min-slaves-max-lag");
-    /// What the server does when a replicated command fails.
+    /// What the server does when a replicated command fails. A process that follows a master as a whole always begins
+    /// a full synchronization.
     propagation_error_behavior: PropagationError =
         one_of("propagation-error-behavior", PropagationError::WORDS, "ignore");
 }

@@ -266,6 +266,7 @@ pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     data.garbage_mut().reset_freed();
     cluster.reset_stats();
     scripting.reset_statistics();
+    core.replication.reset_statistics(&core.env);
     call.client.reply_mut().ok();
     Ok(())
 }

@@ -94,6 +94,7 @@ impl Core {
     /// Takes received bytes of `client` and runs the complete requests in them.
     pub fn receive(&mut self, client: &mut Client, data: &[u8]) {
         if client.is_master() {
+            self.telemetry.count_replication_input(data.len());
             return replication::receive_stream(self, client, data);
         }
         self.scheduler.received(client.active_ms() != self.env.steady_ms());

@@ -309,7 +309,9 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_is_replica",
         "1 if the node is a replica",
-        Read::One(|core| f64::from(core.replication.is_replica() || health::is_group_replica(core))),
+        Read::One(|core| {
+            f64::from(core.replication.reported_link_is_up().is_some() || health::is_group_replica(core))
+        }),
     ),
     gauge(
         "replication_offset_bytes",
@@ -339,7 +341,13 @@ pub(super) const METRICS: &[Metric] = &[
     gauge(
         "replication_link_silent_seconds",
         "On a replica, time since it last heard from its master; -1 if the link is down",
-        Read::Info("master_last_io_seconds_ago"),
+        Read::Many(|core| {
+            core.replication
+                .reported_silence(&core.env)
+                .map(|s| Sample::plain(s as f64))
+                .into_iter()
+                .collect()
+        }),
     ),
     gauge(
         "replication_protected",

@@ -82,7 +82,6 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 /// nor its code may change under it.
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
     client.count_input(data.len(), core.env.steady_ms());
-    core.telemetry.count_replication_input(data.len());
     let now = core.env.bus_now();
     if let Some(upstream) = &mut core.replication.upstream {
         upstream.source.master.heard_ms = now;

@@ -221,6 +221,7 @@ impl Connection<'_> {
             Some(Err(error)) => return Some(Err(error.into())),
             Some(Ok(len)) => len,
         };
+        self.task.core.borrow_mut().telemetry.count_replication_input(self.rest.end);
         let now = self.task.core.borrow().env.bus_now();
         Some(self.task.with_source(|source| source.master.heard_ms = now))
     }

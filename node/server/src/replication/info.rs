@@ -75,16 +75,24 @@ impl Report {
 
 impl Replication {
     /// The numbers of synchronizations that replicas have asked for. The first core counts those of the process.
-    pub fn add_syncs(&self, env: &Env, fields: &mut Fields) {
+    fn sync_counts(&self, env: &Env) -> [u64; 3] {
         let own = self.stream.sync_counts;
         let shared = if env.index() == 0 {
             self.read(Scope::Process, |stream| stream.sync_counts)
         } else {
             Default::default()
         };
-        fields.sum("sync_full", own.full + shared.full);
-        fields.sum("sync_partial_ok", own.partial_ok + shared.partial_ok);
-        fields.sum("sync_partial_err", own.partial_err + shared.partial_err);
+        [own.full + shared.full, own.partial_ok + shared.partial_ok, own.partial_err + shared.partial_err]
+    }
+
+    /// CONFIG RESETSTAT. The counts themselves stay, because they also tell whether any replica knows the stream.
+    pub fn reset_statistics(&mut self, env: &Env) {
+        self.syncs_at_reset = self.sync_counts(env);
+    }
+
+    pub fn add_syncs(&self, env: &Env, fields: &mut Fields) {
+        let (names, counts) = (["sync_full", "sync_partial_ok", "sync_partial_err"], self.sync_counts(env));
+        (0..3).for_each(|at| fields.sum(names[at], counts[at].saturating_sub(self.syncs_at_reset[at])));
     }
 
     /// The memory of the backlog in bytes: within `repl-backlog-size`, and beyond it for replicas that lag.
@@ -95,8 +103,17 @@ impl Replication {
 
     /// Whether the link to the master of this core, or of the process, is up; `None` if there is no master.
     pub fn reported_link_is_up(&self) -> Option<bool> {
-        let master = self.master().or_else(|| self.process.with(|shared| shared.master()));
-        master.map(|master| master.link.is_up())
+        self.reported_master().map(|master| master.link.is_up())
+    }
+
+    /// The seconds since anything came on that link; -1 while it is down.
+    pub fn reported_silence(&self, env: &Env) -> Option<i64> {
+        let master = self.reported_master()?;
+        Some(if master.link.is_up() { seconds_since(env, master.heard_ms) } else { -1 })
+    }
+
+    fn reported_master(&self) -> Option<MasterReport> {
+        self.master().or_else(|| self.process.with(|shared| shared.master()))
     }
 
     /// Whether a replica that is connected to this core still waits for its snapshot, or for the rest of it.

@@ -110,6 +110,8 @@ pub struct Replication {
     ack_requested: bool,
     /// The memory of the snapshot that this core is loading.
     staged_bytes: isize,
+    /// The numbers of synchronizations at the last CONFIG RESETSTAT.
+    syncs_at_reset: [u64; 3],
     /// Full synchronizations.
     full_sync: FullSyncs,
     /// The master this node follows; `None` on a master.
@@ -160,6 +162,7 @@ impl Replication {
             is_polling: false,
             ack_requested: false,
             staged_bytes: 0,
+            syncs_at_reset: [0; 3],
             full_sync: FullSyncs::default(),
             upstream: None,
             inbound: Inbound::default(),

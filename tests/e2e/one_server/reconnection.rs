@@ -1,0 +1,28 @@
+//! The link between the ingress and its replica: when it breaks, when it returns, and what both report of it.
+
+use std::io::{BufRead, Read};
+
+use kit::{Client, free_ports, wait_until};
+
+use super::replicas::follow;
+use super::{Server, expect};
+
+#[test]
+fn both_ends_count_what_passes_the_link_until_the_statistics_are_reset() {
+    let port = free_ports(1);
+    let (master, replica) = (Server::start(2, &[]), Server::start(2, &["--metrics-port", &port.to_string()]));
+    let (mut writer, mut reader) = (master.client(), follow(replica.ingress, master.ingress));
+    assert!(reader.info_number::<u64>("total_net_repl_input_bytes") > 0);
+    assert_eq!(writer.info("sync_full"), "1");
+    expect(&mut writer, "CONFIG RESETSTAT", "+OK");
+    assert_eq!(writer.info("sync_full"), "0");
+    let mut page = String::new();
+    let mut scraper = Client::connect(port);
+    scraper.send(b"GET /metrics HTTP/1.0\r\nConnection: close\r\n\r\n");
+    scraper.input().read_to_string(&mut page).unwrap();
+    let has = |name, end| page.lines().any(|line| line.starts_with(name) && line.ends_with(end));
+    assert!(
+        has("ringmaster_replication_is_replica", " 1")
+            && has("ringmaster_replication_link_silent_seconds", "")
+    );
+}
