@@ -26,3 +26,14 @@ fn both_ends_count_what_passes_the_link_until_the_statistics_are_reset() {
             && has("ringmaster_replication_link_silent_seconds", "")
     );
 }
+
+#[test]
+fn a_replica_counts_for_writes_as_soon_as_it_has_resumed() {
+    let (master, replica) = (Server::start(2, &["--min-replicas-to-write", "1"]), Server::start(1, &[]));
+    let (mut writer, mut reader) = (master.client(), follow(replica.ingress, master.ingress));
+    for count in ["1", "2"] {
+        wait_until("it has a link", || reader.line("CLIENT KILL TYPE MASTER").to_string() == ":1");
+        wait_until("it has resumed", || writer.info("sync_partial_ok") == count);
+        expect(&mut writer, "MSET a 1 b 1", "+OK");
+    }
+}

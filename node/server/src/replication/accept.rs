@@ -116,6 +116,7 @@ pub(super) fn accept_replica(
     {
         core.replication.prepare_full_sync(&core.env, scope, client, can_wait);
     }
+    core.replication.count_good_replicas(&core.env);
     Ok(())
 }
 

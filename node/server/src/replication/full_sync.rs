@@ -448,6 +448,7 @@ fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
         ),
         _ => notice!("Synchronization with replica {name} succeeded"),
     }
+    core.replication.count_good_replicas(&core.env);
     core.clients.queue_flush(index);
 }
 
