@@ -37,3 +37,16 @@ fn a_replica_counts_for_writes_as_soon_as_it_has_resumed() {
         expect(&mut writer, "MSET a 1 b 1", "+OK");
     }
 }
+
+#[test]
+fn an_empty_line_shows_that_a_loading_replica_is_alive() {
+    let master = Server::start(2, &["--repl-diskless-sync", "no"]);
+    let (mut admin, mut link) = (master.client(), master.client());
+    link.send(b"PSYNC ? -1\r\n");
+    assert!(link.input().lines().map(Result::unwrap).any(|line| line.starts_with('$')));
+    wait_until("it is silent", || admin.info("slave0").contains("lag=1"));
+    wait_until("it is alive", || {
+        link.send(b"\n");
+        admin.info("slave0").contains("lag=0")
+    });
+}

@@ -193,7 +193,12 @@ impl Core {
                         self.clients.yield_if_long(client, &self.scheduler);
                     }
                 }
-                Ok(Next::Empty) => input.advance(),
+                Ok(Next::Empty) => {
+                    if client.is_replica() {
+                        self.replication.note_empty_line(client.index(), self.env.steady_ms());
+                    }
+                    input.advance()
+                }
                 Ok(Next::Incomplete) => break,
                 Err(error) => protocol_error(&mut self.telemetry, client, error),
             }

@@ -158,6 +158,14 @@ impl Replication {
         }
     }
 
+    /// Redis and Valkey send empty lines while they load a snapshot, to show that they are alive.
+    pub fn note_empty_line(&mut self, index: u32, now_ms: u64) {
+        let core = self.core;
+        self.change(self.scope_of(index), |stream| {
+            stream.replicas.get(core, index).into_iter().for_each(|replica| replica.note_seen(now_ms))
+        });
+    }
+
     /// The replicas that have this core's writes, as they were last counted.
     #[inline]
     pub(super) fn good_replicas(&self) -> u32 {
