@@ -227,6 +227,11 @@ impl Handshake {
         self.send_request(PendingRequest::Conf(name), &words);
     }
 
+    /// Whether the master has agreed to a full synchronization. It may take long to begin with the snapshot.
+    pub fn is_accepted(&self) -> bool {
+        self.place.is_some()
+    }
+
     fn ask_psync(&mut self) {
         match self.greeting.resume {
             Some((id, offset)) => {

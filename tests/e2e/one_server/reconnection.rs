@@ -1,6 +1,7 @@
 //! The link between the ingress and its replica: when it breaks, when it returns, and what both report of it.
 
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
 
 use kit::{Client, free_ports, wait_until};
 
@@ -49,4 +50,29 @@ fn an_empty_line_shows_that_a_loading_replica_is_alive() {
         link.send(b"\n");
         admin.info("slave0").contains("lag=0")
     });
+}
+
+#[test]
+fn a_failover_is_final_once_its_target_has_accepted() {
+    let (master, target) =
+        (Server::start(2, &["--repl-diskless-sync", "no"]), TcpListener::bind("127.0.0.1:0").unwrap());
+    let (mut admin, mut link, port) = (master.client(), master.client(), target.local_addr().unwrap().port());
+    expect(&mut link, &format!("REPLCONF listening-port {port}"), "+OK");
+    link.send(b"PSYNC ? -1\r\n");
+    wait_until("it is online", || admin.line("INFO replication").text().contains("state=online"));
+    expect(&mut admin, &format!("SET a 1;FAILOVER TO 127.0.0.1 {port} FORCE TIMEOUT 1"), "+OK");
+    // The target answers the handshake, and loses the link before its snapshot begins.
+    let (socket, _) = target.accept().unwrap();
+    for word in BufReader::new(&socket).lines().map(Result::unwrap) {
+        match &word[..] {
+            "PING" => write!(&socket, "+PONG\r\n").unwrap(),
+            "REPLCONF" => write!(&socket, "+OK\r\n").unwrap(),
+            "FAILOVER" => break,
+            _ => {}
+        }
+    }
+    write!(&socket, "+FULLRESYNC {} 0\r\n", "a".repeat(40)).unwrap();
+    drop(socket);
+    wait_until("the failover has ended", || admin.info("master_failover_state") == "no-failover");
+    assert_eq!(admin.info("role"), "slave");
 }

@@ -239,8 +239,12 @@ impl Connection<'_> {
         }
     }
 
-    /// Does the handshake, and returns the master's answer.
-    pub async fn shake_hands(&mut self, greeting: ReplicaInfo) -> Result<SyncReply, Ended> {
+    /// Does the handshake, and returns the master's answer. Calls `accepted`, perhaps repeatedly, once that is certain to come.
+    pub async fn shake_hands(
+        &mut self,
+        greeting: ReplicaInfo,
+        accepted: impl AsyncFn(),
+    ) -> Result<SyncReply, Ended> {
         self.task.report(Link::Handshake)?;
         let mut handshake = Handshake::new(greeting);
         loop {
@@ -251,6 +255,9 @@ impl Connection<'_> {
             }
             let answer = handshake.receive(self.received());
             handshake.notes().iter().for_each(|note| routine!("{note}"));
+            if handshake.is_accepted() || matches!(answer, Ok(Some(_))) {
+                accepted().await;
+            }
             if let Some((answer, used)) = answer.map_err(|failure| Ended::Broken(failure.to_string()))? {
                 self.rest.start += used;
                 return Ok(answer);

@@ -81,7 +81,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
     }
     let mut greeting = core.borrow().replication.replica_info(&core.borrow().env);
     greeting.capability = format!("{NODE_CAPABILITY}{}", core.borrow().cluster.my_id());
-    match connection.shake_hands(greeting).await? {
+    match connection.shake_hands(greeting, async || ()).await? {
         SyncReply::Continue(id) => {
             let core = &mut *core.borrow_mut();
             core.replication.process.demotions().note_sync(Some(core.env.index()), false);

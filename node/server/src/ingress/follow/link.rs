@@ -68,8 +68,9 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     await_master(task).await?;
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
     let greeting = greeting(&core.borrow());
-    let (position, answer) = (greeting.resume, connection.shake_hands(greeting).await?);
-    end_failover(core, true).await;
+    // The target of a FAILOVER is the master from the moment at which it accepts, whatever then happens to the link.
+    let (position, accepted) = (greeting.resume, async || end_failover(core, true).await);
+    let answer = connection.shake_hands(greeting, accepted).await?;
     core.borrow().shared.replication.demotions().note_sync(None, matches!(answer, SyncReply::Full { .. }));
     match answer {
         SyncReply::Continue(id) => core.borrow_mut().replication.change_process(|shared| {
