@@ -336,7 +336,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
             .unwrap_or_else(|sentence| fatal(&sentence));
         indexes::files_loaded(core);
         core.update_recording();
-        if imports || awaits_functions(core, source != Source::Nothing) {
+        if imports || core.aof.has_loaded_mark() || awaits_functions(core, source != Source::Nothing) {
             core.loading.begin(core.env.now_ms(), 0)
         } else {
             core.loading.end()
@@ -368,8 +368,8 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         import_files(&core).await.unwrap_or_else(|sentence| fatal(&sentence));
         align_at_start(&core).await;
     } else if is_last {
-        align_at_start(&core).await;
         storage::restore_position(&core).await;
+        align_at_start(&core).await;
     }
     if is_last {
         follow::connect_at_start(&core.borrow());

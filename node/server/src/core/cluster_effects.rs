@@ -90,7 +90,8 @@ impl Core {
             Effect::Switch(order) => order_when_saved(self, order),
             Effect::Close { link } => self.node.close_link(link),
             // Keys that are being loaded are left out, and kept aside, by `reconcile_slots`.
-            Effect::DeleteKeys(_) | Effect::ReportKeys { .. } if self.loading.is_loading() => {}
+            Effect::DeleteKeys(_) | Effect::ReportKeys { .. }
+                if self.loading.is_loading() && !self.alignment.awaits_start() => {}
             Effect::ReportKeys { to, slot } => migration::report_keys(self, to, slot),
             Effect::ReplicateSetSlot(slot, action) => self.replication.stream_set_slot(slot, action),
             Effect::DeleteKeys(slots) => {

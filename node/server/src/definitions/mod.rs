@@ -42,6 +42,11 @@ pub struct Alignment {
 }
 
 impl Alignment {
+    /// Whether this core has loaded its files, and only waits for [`align_at_start`].
+    pub fn awaits_start(&self) -> bool {
+        self.indexes.has_loaded && !self.has_begun
+    }
+
     /// Notes that this core alone has changed its definitions.
     pub fn note_change(&mut self) {
         self.is_due = true;

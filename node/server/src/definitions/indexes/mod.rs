@@ -116,7 +116,7 @@ pub(super) struct Progress {
     /// The position of the ledger with which its indexes agree; `None` if they have changed otherwise.
     position: Option<u64>,
     /// It is not reading its own files.
-    has_loaded: bool,
+    pub(super) has_loaded: bool,
     standing: Option<Standing>,
     heard: Vec<replay::Heard>,
     rounds: exchange::Rounds,

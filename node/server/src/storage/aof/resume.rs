@@ -45,6 +45,11 @@ impl Aof {
         self.marks.loaded = mark;
     }
 
+    /// Whether [`restore_position`] has yet to look at it. Any write before that would cost a full synchronization.
+    pub fn has_loaded_mark(&self) -> bool {
+        self.marks.loaded.is_some()
+    }
+
     /// Ends the buffer with `mark`, or takes back the last one.
     fn write_mark(&mut self, mark: Option<StreamMark>) {
         let Aof { marks, writer: Some(writer), .. } = self else { return };
