@@ -281,17 +281,29 @@ impl Connection<'_> {
         }
         routine!("PRIMARY <-> REPLICA sync: Loading DB in memory");
         let mut memory = 0;
-        let outcome = async { install(self.load(payload, &mut memory).await?).await }.await;
+        let scope = self.task.scope;
+        let mut staged = self.stage(&mut memory, |core| match scope {
+            Scope::Core => StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep),
+            Scope::Process => StagedLoad::begin_for_all_cores(core, ExpiredPolicy::Keep),
+        });
+        let outcome = match self.load(&mut staged, payload, &mut memory).await {
+            Ok(()) => install(staged).await,
+            Err(ended) => {
+                staged.discard(self.task.core.borrow_mut().data.garbage_mut());
+                Err(ended)
+            }
+        };
         self.task.core.borrow_mut().replication.add_staged_bytes(-memory);
         outcome.inspect(|()| notice!("PRIMARY <-> REPLICA sync: Finished with success"))
     }
 
-    async fn load(&mut self, mut payload: SnapshotReceiver, memory: &mut isize) -> Result<StagedLoad, Ended> {
+    async fn load(
+        &mut self,
+        staged: &mut StagedLoad,
+        mut payload: SnapshotReceiver,
+        memory: &mut isize,
+    ) -> Result<(), Ended> {
         let task = self.task;
-        let mut staged = self.stage(memory, |core| match task.scope {
-            Scope::Core => StagedLoad::begin(&core.env, &core.data, ExpiredPolicy::Keep),
-            Scope::Process => StagedLoad::begin_for_all_cores(core, ExpiredPolicy::Keep),
-        });
         let failed = if task.scope == Scope::Core { load_failed } else { Ended::Unusable };
         let mut loading = Loading::new(task.core.borrow().env.now_ms(), payload.length().unwrap_or(0));
         loop {
@@ -300,13 +312,13 @@ impl Connection<'_> {
             loading.advance_to(payload.received());
             task.report(Link::ReceivingSnapshot(loading))?;
             self.stage(memory, |_| staged.feed(&bytes));
-            while self.load_slice(&mut staged, memory).map_err(failed)? == Progress::More {
+            while self.load_slice(staged, memory).map_err(failed)? == Progress::More {
                 task.yield_now().await?;
             }
             if let Some(used) = end {
                 self.rest.start += used;
                 let truncated = "The snapshot received from the PRIMARY is truncated.";
-                return staged.is_complete().then_some(staged).ok_or(Ended::Broken(truncated.to_owned()));
+                return staged.is_complete().then_some(()).ok_or(Ended::Broken(truncated.to_owned()));
             }
             self.read().await?;
         }

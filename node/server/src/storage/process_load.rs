@@ -3,7 +3,7 @@
 //! Each core copies its keys into its own memory. In that of the reading core, they would be on one NUMA node, and their
 //! owners could not reuse their space.
 //!
-//! All of it counts as memory of the reading core until it is installed, so a load that fails is simply dropped there.
+//! All of it counts as memory of the reading core until it is installed, so a load that fails is simply freed there.
 
 use std::mem;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -136,6 +136,10 @@ impl ProcessKeys {
         }
         self.has_batch = false;
         Ok(added)
+    }
+
+    pub(super) fn into_keys(self) -> impl Iterator<Item = Databases> {
+        self.parts.into_iter().map(|part| mem::take(&mut lock(&part).keys))
     }
 
     /// The highest database that has keys.

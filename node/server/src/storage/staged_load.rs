@@ -16,7 +16,7 @@ use rdb::load::{Event, Key, LoadError, Loader};
 use replication::Id;
 use runtime::allocator;
 use runtime::log::{notice, routine};
-use store::{Databases, DbIndex, SlotTable, Value};
+use store::{Databases, DbIndex, LazyFreeQueue, SlotTable, Value};
 
 use crate::core::Core;
 use crate::definitions;
@@ -131,6 +131,14 @@ impl StagedLoad {
     pub fn spread(&mut self, core: &mut Core) -> Result<isize, String> {
         let is_due = self.must_spread();
         self.of_process.as_mut().filter(|_| is_due).map_or(Ok(0), |keys| keys.spread(core))
+    }
+
+    /// Gives it up. To drop all its keys at once would stall the core for about a second per gigabyte.
+    pub fn discard(self, garbage: &mut LazyFreeQueue) {
+        for mut keys in self.of_process.into_iter().flat_map(ProcessKeys::into_keys).chain([self.keys]) {
+            keys.flush_all();
+            keys.take_flushed(garbage, |_| false);
+        }
     }
 
     /// Loads only the keys of `slots`.
