@@ -86,7 +86,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
             let core = &mut *core.borrow_mut();
             core.replication.process.demotions().note_sync(Some(core.env.index()), false);
             if core.replication.stream.resume(id) {
-                core.replication.drop_replicas(&mut core.clients);
+                core.replication.disconnect_replicas(&mut core.clients);
             }
         }
         SyncReply::Full { place, payload } => {
@@ -121,7 +121,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
-    core.replication.drop_replicas(&mut core.clients);
+    core.replication.disconnect_replicas(&mut core.clients);
     routine!("PRIMARY <-> REPLICA sync: Flushing old data");
     core.replication.process.demotions().note_sync(Some(core.env.index()), true);
     let stream_db = staged.stream_db();

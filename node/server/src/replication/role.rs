@@ -22,13 +22,6 @@ pub const NO_REPLICAS: Error = Error::new("NOREPLICAS Not enough good replicas t
 const MASTER_DOWN: Error =
     Error::new("MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.");
 
-impl Replication {
-    /// Disconnects all replicas, so that they synchronize again.
-    pub(super) fn drop_replicas(&mut self, clients: &mut Clients) {
-        self.disconnect_replicas(clients);
-    }
-}
-
 /// Starts to follow the master at `ip` and `port`. `foreign` means that this node's data belong to another history, so
 /// only a full synchronization is possible.
 pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {

@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use config::AppendFsync;
 use replication::{ReplicaInfo, SyncReply};
 use runtime::executor;
 
@@ -204,7 +205,8 @@ impl Acks {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
         self.note_fsyncs(core, offset);
         let (now, ack) = (Instant::now(), ack_command(&core.env, offset, self.synced, confirms(core)));
-        (self.asked, self.last) = (if is_asked { offset } else { self.asked }, Some(now));
+        let awaits_fsync = is_asked && core.env.config().persistence.appendfsync != AppendFsync::No;
+        (self.asked, self.last) = (if awaits_fsync { offset } else { self.asked }, Some(now));
         let is_known = self.sent.as_ref().is_some_and(|(sent, at)| *sent == ack && now - *at < INTERVAL);
         (is_asked || !is_known).then(|| self.sent.insert((ack, now)).0.clone())
     }
