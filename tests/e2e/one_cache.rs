@@ -196,3 +196,15 @@ fn the_file_buffers_of_a_save_evict_nothing() {
     wait_until("it has saved", || client.info("rdb_bgsave_in_progress") == "0");
     assert_eq!(existing(&mut client, "key"), 2000);
 }
+
+#[test]
+fn a_little_garbage_opens_no_server_that_is_far_over_its_limit() {
+    for cores in [1, 2] {
+        let (_server, mut client) = cache(cores, "noeviction", 15);
+        let members = |part: u32| (0..1000).map(|n| format!(" {part}:{n}")).collect::<String>();
+        client.lines((0..200).map(|part| format!("SADD a{}", members(part))));
+        assert_eq!(client.line("SETRANGE b 50000000 x"), Value::Integer(50_000_001));
+        client.send(b"UNLINK a\r\nSET a 1\r\n");
+        assert!(client.read().and(client.read()).unwrap().text().starts_with("OOM"));
+    }
+}

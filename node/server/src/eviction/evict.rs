@@ -13,7 +13,7 @@ use crate::eviction::Eviction;
 use crate::eviction::choice::{
     best_core, find_candidate, must_not_evict, own_candidates, publish_offer, score_of_siblings,
 };
-use crate::eviction::memory::{counted_memory, excess, publish_memory, settle};
+use crate::eviction::memory::{counted_memory, excess, is_far_over_limit, publish_memory, settle};
 use crate::scheduler::SLICE;
 use crate::telemetry::Telemetry;
 use crate::writes::{evict_key, in_database};
@@ -58,9 +58,13 @@ pub fn make_room(core: &mut Core) {
         core.eviction.out_of_memory = false;
         return;
     }
-    let tenacity = limits.maxmemory_eviction_tenacity;
+    let (tenacity, policy) = (limits.maxmemory_eviction_tenacity, limits.maxmemory_policy);
     core.eviction.out_of_memory = if excess(core) > 0 {
-        evict_for(core, time_limit(tenacity)) == EvictionResult::NothingToEvict
+        match evict_for(core, time_limit(tenacity)) {
+            // The garbage may be much less than the excess.
+            EvictionResult::MoreToEvict => policy == MaxmemoryPolicy::NoEviction && is_far_over_limit(core),
+            result => result == EvictionResult::NothingToEvict,
+        }
     } else {
         core.eviction.note_below_limit(&mut core.telemetry);
         false
@@ -160,7 +164,9 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
         if core_index != own && shared.debt(core_index) >= limit.debt_max {
             return EvictionResult::WaitingFor(core_index);
         }
-        if shared.charge(core_index, if has_siblings { limit.step } else { excess }) && core_index != own {
+        if shared.charge(core_index, if has_siblings || !evicts { limit.step } else { excess })
+            && core_index != own
+        {
             probe::mark(Mark::SiblingMustEvict);
             core.mesh.send(core_index, || Message::Evict { waits: false });
         }
