@@ -139,10 +139,12 @@ fn evict_for(core: &mut Core, limit: Duration) -> EvictionResult {
 fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) -> EvictionResult {
     let evicts = core.env.config().limits.maxmemory_policy != MaxmemoryPolicy::NoEviction;
     let (own, has_siblings) = (core.env.index(), core.env.process().core_count() > 1);
-    let mut steps = 0;
+    let (mut steps, mut is_over) = (0, false);
     let mut must_stop = || {
         steps += 1;
-        steps % BATCH == 0 && is_late()
+        // The step that notices it may also be the last one of a debt.
+        is_over |= steps % BATCH == 0 && is_late();
+        is_over
     };
     loop {
         if !pay_debt(core, evicts && !is_forbidden, &mut must_stop) {
