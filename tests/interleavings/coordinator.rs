@@ -186,12 +186,13 @@ impl Process {
                 Widen => CoreSet::from_iter([me]).lasting(),
                 _ => CoreSet::ALL,
             };
-            if self.lock.lock(me, &mut core, &claim, true, gives_up) {
+            if self.lock.lock(me, &mut core, &claim, None, gives_up) {
                 self.coordinate(&mut core, transaction);
             }
         }
         self.cores().for_each(|other| self.lock.dismiss(other, || self.lock.threads.wake(other)));
         if self.working.fetch_sub(1, Relaxed) == 1 {
+            assert!(!self.lock.is_behind(&CoreSet::ALL, |_| true), "a claim is left");
             return self.cores().filter(|other| *other != me).for_each(|other| self.lock.threads.wake(other));
         }
         while self.working.load(Relaxed) > 0 {

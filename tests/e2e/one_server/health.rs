@@ -58,3 +58,46 @@ fn a_stall_does_not_make_clients_idle() {
     wait_until("it stalls", || server.process.log().contains("LOG: stalls"));
     expect(&mut client, "PING", "+PONG");
 }
+
+#[test]
+fn a_core_that_stalls_in_its_turn_holds_up_no_transaction_of_the_others() {
+    let server = Server::start(4, &[]);
+    let [mut first, mut other] = [0, 2].map(|core| server.client_on(core));
+    // Both requests are waiting when it wakes, so they run in one iteration.
+    let (mut slow, _awake) = (server.core(0), server.stall(0, "0.3"));
+    send(&mut first, "LMOVE b c LEFT LEFT");
+    send(&mut slow, "DEBUG LOG again;DEBUG SLEEP 1000");
+    wait_until("it stalls again", || server.process.log().contains("LOG: again"));
+    expect(&mut other, "RPUSH d job;LMOVE d c LEFT LEFT", "job");
+}
+
+#[test]
+fn a_core_goes_on_serving_while_a_blocked_client_needs_a_core_that_is_held() {
+    let server = Server::start(4, &["--busy-reply-threshold", "0"]);
+    let [mut slow, mut worker, mut other] = [0, 3, 3].map(|core| server.client_on(core));
+    send(&mut worker, "BLMOVE a c LEFT LEFT 0");
+    other.wait_for_blocked(1);
+    send(
+        &mut slow,
+        "EVAL \"redis.call('GET', 'c') redis.log(redis.LOG_WARNING, 'it has begun') while true do end\" 0",
+    );
+    wait_until("the script has the lock", || server.process.log().contains("it has begun"));
+    expect(&mut other, "RPUSH a job", ":1");
+    (1..100).for_each(|count| expect(&mut other, "INCR {a}other", &format!(":{count}")));
+}
+
+#[test]
+fn that_client_is_served_when_the_core_is_released() {
+    let server = Server::start(4, &[]);
+    let [mut slow, mut worker, mut other] = [0, 3, 3].map(|core| server.client_on(core));
+    send(&mut worker, "BLMOVE a c LEFT LEFT 0");
+    other.wait_for_blocked(1);
+    let _awake = server.stall(2, "1");
+    send(
+        &mut slow,
+        "EVAL \"redis.call('GET', 'c') redis.log(redis.LOG_WARNING, 'it has begun') redis.call('GET', 'd')\" 0",
+    );
+    wait_until("the script has the lock", || server.process.log().contains("it has begun"));
+    expect(&mut other, "RPUSH a job", ":1");
+    assert_eq!(next(&mut worker), "job");
+}

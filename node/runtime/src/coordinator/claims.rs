@@ -116,6 +116,18 @@ impl Claims {
         is_granted
     }
 
+    /// Whether a claim on `cores` would wait, directly or behind others, for one whose owner `is_stalled`.
+    pub fn is_behind(&self, cores: &CoreSet, is_stalled: impl Fn(u16) -> bool) -> bool {
+        let mut needed = *cores;
+        self.0.iter().rev().any(|claim| {
+            let is_in_the_way = claim.cores.overlaps(&needed);
+            if is_in_the_way && !claim.is_granted {
+                needed.add(&claim.cores);
+            }
+            is_in_the_way && is_stalled(claim.owner)
+        })
+    }
+
     /// Adds to the granted claim of `owner`, unless another has one of these cores. To wait for that could be a deadlock.
     pub fn widen(&mut self, owner: u16, cores: &CoreSet) -> bool {
         let mut passed = self.0.iter().take_while(|claim| claim.owner != owner);
@@ -230,6 +242,15 @@ mod tests {
         assert!(!claims.ask(4, &CoreSet::ALL));
         assert!(!claims.ask(5, &CoreSet::from_iter([5, 6])) && !claims.ask(7, &CoreSet::from_iter([7, 0])));
         assert_eq!([0, 2, 4].map(|owner| end(claims, owner)), [vec![], vec![4], vec![5, 7]]);
+    }
+
+    #[test]
+    fn a_stalled_owner_holds_up_those_who_wait_for_it_and_those_behind_them() {
+        let claims = &mut Claims::new(8);
+        assert!(claims.ask(0, &CoreSet::from_iter([0, 1])) && !claims.ask(2, &CoreSet::from_iter([1, 2])));
+        assert!(claims.ask(3, &CoreSet::from_iter([3, 4])));
+        let is_behind = |core| claims.is_behind(&CoreSet::from_iter([core, 7]), |owner| owner == 0);
+        assert_eq!([1, 2, 4, 5].map(is_behind), [true, true, false, false]);
     }
 
     #[test]

@@ -220,27 +220,27 @@ impl<T: Threads> CoordinatorLock<T> {
     }
 
     /// Waits for the lock on `cores`, and runs the jobs of earlier coordinators meanwhile. Returns false without the lock
-    /// if the core `gives_up`, which it considers after each job and whenever it is unparked. Unless it `is_patient`, it also does
-    /// after a [`Threads::stay`] without a job.
+    /// if the core `gives_up`, which it considers after each job and whenever it is unparked. It also does after `patience`
+    /// times [`Threads::stay`] without a job.
     pub fn lock<S: Any>(
         &self,
         me: u16,
         state: &mut S,
         cores: &CoreSet,
-        is_patient: bool,
+        mut patience: Option<u32>,
         gives_up: impl Fn(&S) -> bool,
     ) -> bool {
-        let (seat, mut claims, mut waits) = (self.seat(me), self.claims(), true);
+        let (seat, mut claims) = (self.seat(me), self.claims());
         seat.has_lock.store(claims.ask(me, cores), SeqCst);
         self.grant(me, claims, Vec::new());
-        while waits && !seat.has_lock.load(SeqCst) && !gives_up(state) {
+        while patience != Some(0) && !seat.has_lock.load(SeqCst) && !gives_up(state) {
             seat.attends.store(true, SeqCst);
             let is_over = || seat.has_lock.load(SeqCst) || self.is_wanted(me) || gives_up(state);
-            match is_patient {
-                true => self.threads.wait(me, is_over),
-                false => self.threads.stay(me, Instant::now(), is_over),
+            match patience {
+                None => self.threads.wait(me, is_over),
+                Some(_) => self.threads.stay(me, Instant::now(), is_over),
             }
-            waits = is_patient || self.is_wanted(me);
+            patience = patience.map(|left| left - u32::from(!self.is_wanted(me)));
             self.run_jobs(me, state, WANTED);
             seat.attends.store(false, SeqCst);
         }
@@ -249,6 +249,11 @@ impl<T: Threads> CoordinatorLock<T> {
             self.unlock(me);
         }
         !gives_up
+    }
+
+    /// See [`Claims::is_behind`].
+    pub fn is_behind(&self, cores: &CoreSet, is_stalled: impl Fn(u16) -> bool) -> bool {
+        self.claims().is_behind(cores, is_stalled)
     }
 
     /// See [`Claims::widen`].

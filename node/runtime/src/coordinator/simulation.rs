@@ -188,7 +188,13 @@ fn event_loop(lock: &CoordinatorLock<World>, me: u16) -> State {
             if world.below(2) == 0 {
                 state.writes.push((me, left));
                 world.commits.borrow_mut().push((me, left));
-            } else if lock.lock(me, &mut state, &claim, world.below(4) > 0, |state| state.is_busy) {
+            } else if lock.lock(
+                me,
+                &mut state,
+                &claim,
+                [None, None, Some(0), Some(2)][world.below(4)],
+                |state| state.is_busy,
+            ) {
                 coordinate(lock, &mut state, (me, left), claim);
             } else {
                 continue;

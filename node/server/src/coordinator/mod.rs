@@ -80,6 +80,8 @@ pub struct Coordinator {
     /// Its reply goes to a sibling, so this core's log has to wait for those of the others.
     ties_own_log: bool,
     has_turn: bool,
+    /// It has given up waiting for the lock since the last run of the cron.
+    is_behind_stall: bool,
     /// The cores that the clients need which await the turn.
     wanted: CoreSet,
     /// The clients that are postponed until this core has the turn. It has asked for that if there are any.

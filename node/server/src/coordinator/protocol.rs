@@ -25,6 +25,9 @@ use crate::{blocking, ingress};
 
 const STOPPING: Error = Error::new("ERR The server is shutting down");
 
+/// For how many milliseconds a core waits for the lock. By then, a core that keeps it counts as late.
+const LOCK_PATIENCE: u32 = 100;
+
 impl Core {
     /// The numbers of all cores of the process.
     pub fn all_cores(&self) -> Cores {
@@ -69,7 +72,7 @@ impl Core {
     pub fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if let Some(cores) = cores.filter(|_| has_siblings(self)) {
-            wait_for_lock(self, cores, true)?;
+            wait_for_lock(self, cores, None)?;
         }
         self.resume_cross_core();
         Ok(())
@@ -149,7 +152,7 @@ impl Core {
             }
         }
         // Last, because such a script exchanges its reservation for the lock.
-        wait_for_lock(self, &CoreSet::ALL, true).map(|_| close(self))
+        wait_for_lock(self, &CoreSet::ALL, None).map(|_| close(self))
     }
 
     /// Must precede the transaction that begins a snapshot, which could otherwise come between the two parts of a tagged script.
@@ -185,12 +188,18 @@ impl Core {
         while !self.coordinator.in_transaction() && blocking::serve_local_waiters(self) {
             let cores = if needs_all { CoreSet::ALL } else { cores_of_waiter(self) };
             let Some((session, _)) = self.blocked.next_due() else { return };
-            if self.begin_on(Some(&cores)).is_err() {
-                // The end of the suspended script brings it back. The clients behind it need not wait for that.
+            if self.busy_script_error().is_some()
+                || has_siblings(self) && wait_unless_stalled(self, &cores) != Ok(true)
+            {
+                // The end of the suspended script, the turn or the cron brings it back. The clients behind it need not wait.
+                if self.coordinator.is_behind_stall {
+                    self.coordinator.take_turn(&self.shared.turns, self.env.index(), session, &cores);
+                }
                 self.blocked.take_due_of(session);
                 self.blocked.postpone(session);
                 continue;
             }
+            self.resume_cross_core();
             // Its keys are not where this core expects them.
             needs_all = !finish(self, true) && cores == cores_of_waiter(self);
         }
@@ -330,7 +339,7 @@ impl Core {
     /// Waits, when the process stops, until no transaction can need this core any more.
     pub fn leave_transactions(&mut self) {
         close(self);
-        lock(self, &CoreSet::ALL, true, |_| false);
+        lock(self, &CoreSet::ALL, None, |_| false);
         close(self);
     }
 
@@ -346,15 +355,10 @@ fn has_siblings(core: &Core) -> bool {
 }
 
 /// Waits for the coordinator lock, and runs the jobs of earlier coordinators meanwhile.
-fn lock(core: &mut Core, cores: &CoreSet, is_patient: bool, gives_up: fn(&Core) -> bool) -> bool {
+fn lock(core: &mut Core, cores: &CoreSet, patience: Option<u32>, gives_up: fn(&Core) -> bool) -> bool {
     core.coordinator.is_held = true;
-    let has_lock = core.env.process().clone().coordinator_lock().lock(
-        core.env.index(),
-        core,
-        cores,
-        is_patient,
-        gives_up,
-    );
+    let has_lock =
+        core.env.process().clone().coordinator_lock().lock(core.env.index(), core, cores, patience, gives_up);
     core.coordinator.is_held = false;
     if has_lock {
         note_lock(core, cores);
@@ -369,22 +373,48 @@ fn note_lock(core: &mut Core, cores: &CoreSet) {
 
 /// Takes the lock for a request of a client, unless that must wait for the turn.
 fn lock_in_turn(core: &mut Core, session: SessionId, cores: &CoreSet) -> Result<bool, Error> {
+    let (own, now_ms, pulses) = (core.env.index(), core.env.steady_ms(), core.mesh.pulses());
+    // A stalled core keeps its turn, and so do the cores that wait behind it.
+    let skips_turn = pulses.is_any_late(now_ms)
+        && *cores != CoreSet::ALL
+        && core.shared.turns.is_behind(cores, |owner| owner != own && pulses.is_late(owner, now_ms))
+        && !core.env.process().coordinator_lock().is_behind(cores, |_| true);
     // The script that it passes may come to its cores first. This core must not stand still until that has ended.
-    if core.coordinator.can_pass(&core.shared.turns, cores) && wait_for_lock(core, cores, false)? {
+    if (skips_turn || core.coordinator.can_pass(&core.shared.turns, cores))
+        && wait_for_lock(core, cores, Some(1))?
+    {
         return Ok(true);
     }
-    Ok(core.coordinator.take_turn(&core.shared.turns, session, cores) && wait_for_lock(core, cores, true)?)
+    Ok(core.coordinator.take_turn(&core.shared.turns, own, session, cores)
+        && wait_unless_stalled(core, cores)?)
 }
 
-/// Takes the lock, unless a script is suspended or the process is stopping. Unless it `is_patient`, it returns false after
-/// about a millisecond.
-fn wait_for_lock(core: &mut Core, cores: &CoreSet, is_patient: bool) -> Result<bool, Error> {
+/// Takes the lock, unless a transaction keeps it so long that this core had better serve its other clients.
+fn wait_unless_stalled(core: &mut Core, cores: &CoreSet) -> Result<bool, Error> {
+    let (now_ms, pulses) = (core.env.steady_ms(), core.mesh.pulses());
+    let is_stalled = pulses.is_any_late(now_ms)
+        && core.env.process().coordinator_lock().is_behind(cores, |owner| pulses.is_late(owner, now_ms));
+    let patience = match is_stalled {
+        // Each of its waiting clients would cost a millisecond.
+        true => u32::from(!core.coordinator.is_behind_stall),
+        false => probe::limit(LOCK_PATIENCE, 2),
+    };
+    let has_lock = wait_for_lock(core, cores, Some(patience))?;
+    if !has_lock {
+        core.coordinator.is_behind_stall = true;
+        core.scheduler.wake_cron();
+    }
+    Ok(has_lock)
+}
+
+/// Takes the lock, unless a script is suspended or the process is stopping. Returns false after about `patience` milliseconds.
+fn wait_for_lock(core: &mut Core, cores: &CoreSet, patience: Option<u32>) -> Result<bool, Error> {
     core.busy_script_error().map_or(Ok(()), Err)?;
     core.publish_journal();
     core.mesh.send_early();
-    while !lock(core, cores, is_patient, |core| core.busy_script_error().is_some()) {
+    while !lock(core, cores, patience, |core| core.busy_script_error().is_some()) {
         core.busy_script_error().map_or(Ok(()), Err)?;
-        if !is_patient {
+        if patience.is_some() {
             probe::mark(Mark::TransactionCannotPass);
             core.update_clock();
             return Ok(false);

@@ -24,6 +24,11 @@ impl Turns {
         Turns(Mutex::new(Claims::new(cores)))
     }
 
+    /// See [`Claims::is_behind`].
+    pub(super) fn is_behind(&self, cores: &CoreSet, is_stalled: impl Fn(u16) -> bool) -> bool {
+        self.claims().is_behind(cores, is_stalled)
+    }
+
     fn claims(&self) -> MutexGuard<'_, Claims> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -36,10 +41,10 @@ impl Coordinator {
     }
 
     /// Whether a request of this client may take the lock on `cores` now. If not, it is resumed when the turn comes.
-    pub(super) fn take_turn(&mut self, turns: &Turns, session: SessionId, cores: &CoreSet) -> bool {
+    pub(super) fn take_turn(&mut self, turns: &Turns, own: u16, session: SessionId, cores: &CoreSet) -> bool {
         let is_granted = match self.has_turn {
-            true => turns.claims().widen(session.core, cores),
-            false => turns.claims().ask(session.core, cores),
+            true => turns.claims().widen(own, cores),
+            false => turns.claims().ask(own, cores),
         };
         self.has_turn |= is_granted;
         if !is_granted {
@@ -61,6 +66,16 @@ impl Coordinator {
     #[inline]
     pub fn has_turn(&self) -> bool {
         self.has_turn
+    }
+
+    /// Whether clients wait for the turn or for the lock. Nobody wakes them if a stalled core keeps that.
+    pub fn has_waiting_clients(&self) -> bool {
+        self.is_behind_stall || !self.awaiting_turn.is_empty()
+    }
+
+    /// For the cron: whether these clients must try again.
+    pub fn take_retry(&mut self, is_any_late: bool) -> bool {
+        mem::take(&mut self.is_behind_stall) || is_any_late && !self.awaiting_turn.is_empty()
     }
 
     /// The turn has come to this core.

@@ -66,6 +66,7 @@ impl Core {
             && self.replication.waits().is_empty()
             && !self.replication.awaits_confirmation()
             && !self.ingress.has_lent_replies()
+            && !self.coordinator.has_waiting_clients()
             && !self.shared.shutdown.is_requested()
     }
 
@@ -103,6 +104,9 @@ impl Core {
         blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();
+        if self.coordinator.take_retry(self.mesh.pulses().is_any_late(self.env.steady_ms())) {
+            self.resume_paused();
+        }
         self.telemetry.stop_hot_keys_if_due(&self.env);
         self.run_cluster_timers();
         replication::abort_lost_full_sync(self);

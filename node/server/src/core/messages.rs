@@ -88,7 +88,10 @@ impl Core {
                     self.coordinator.note_answer(core);
                     self.resume_paused();
                 }
-                Message::Turn => self.coordinator.begin_turn(&mut self.clients),
+                Message::Turn => {
+                    self.coordinator.begin_turn(&mut self.clients);
+                    self.blocked.retry_postponed();
+                }
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
                 Message::Evicted => crate::eviction::end_wait(self),
                 Message::FreePages => defrag::free_pages_for(self, core),
