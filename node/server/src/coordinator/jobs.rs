@@ -41,7 +41,9 @@ pub(super) fn gather(core: &mut Core, cores: &[u16]) -> Result<(), Miss> {
     }
     let misses = new.iter().filter_map(|core| state.misses.remove(core)).max().unwrap_or(0);
     let patience = probe::limit(PATIENCE, 1) << misses.min(DOUBLINGS_MAX);
-    new.iter().filter(|core_index| core.mesh.has_mail_for(**core_index)).for_each(|core| lock.recall(*core));
+    // Its work may be slow, and must count against that patience.
+    let has_work = |one: &&u16| core.mesh.has_mail_for(**one) || core.mesh.gates().has_pieces_for(**one);
+    new.iter().filter(has_work).for_each(|core| lock.recall(*core));
     // SAFETY: the claim has these cores.
     if let Some(late) = unsafe { lock.gather(own, &new, patience) } {
         probe::mark(Mark::CoreIsTooLateToBeHeld);

@@ -432,6 +432,11 @@ impl Gates {
     /// Lets no further piece pass the gate of `core`. Returns whether some have yet to run.
     pub fn hold(&self, core: u16) -> bool {
         self.lock(core).is_held = true;
+        self.has_pieces_for(core)
+    }
+
+    /// Whether `core` has yet to finish a piece.
+    pub fn has_pieces_for(&self, core: u16) -> bool {
         self.finished_by(core) < self.queued_for(core)
     }
 
