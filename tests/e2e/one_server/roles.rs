@@ -391,6 +391,17 @@ fn a_caching_client_on_a_replica_core_hears_of_a_flush_of_the_masters() {
 }
 
 #[test]
+fn a_flush_of_the_masters_spares_a_writable_replica_of_another_process() {
+    let source = masters(2);
+    let mixed = replicas(&source, 2, &[0, 1]);
+    expect(&mut mixed.core(1), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    let (mut client, keys) = (mixed.client_on(1), mixed.core(0).line("DBSIZE"));
+    wait_until("core 1 is a master", || mixed.client_on(0).line("SET a 1") == Value::ok());
+    expect(&mut client, "CONFIG SET replica-read-only no;FLUSHALL;EXISTS a", ":0");
+    assert!(keys != Value::Integer(0) && mixed.core(0).line("DBSIZE") == keys);
+}
+
+#[test]
 fn a_shard_message_reaches_the_ingress_of_the_master_and_of_its_replicas_once() {
     let source = masters(2);
     let copy = replicas(&source, 3, &[1, 1]);

@@ -47,7 +47,13 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>, cores: Cor
         let request = if is_first { request } else { request.step(request.command, request.words) };
         let writes = request.command.has(table::WRITE);
         // A script that has written is not refused, but the keys of a replica are not its to change.
-        if writes && is_read_only_replica(core) {
+        // Beside masters, not even with `replica-read-only no`: they belong to another process.
+        let is_foreign = || {
+            core.cluster.myself().is_replica()
+                && !core.cluster.is_process_of_replicas()
+                && !core.scripting.outlives_master()
+        };
+        if writes && (is_read_only_replica(core) || is_foreign()) {
             return (false, None);
         }
         let is_shown = writes || core.cluster.has_keys_of_process();
