@@ -402,6 +402,18 @@ fn a_flush_of_the_masters_spares_a_writable_replica_of_another_process() {
 }
 
 #[test]
+fn a_blocked_read_does_not_stay_at_a_core_that_becomes_a_synchronous_replica() {
+    let source = masters(2);
+    let copy = replicas(&source, 2, &[0, 1]);
+    let mut reader = source.client_on(0);
+    expect(&mut reader, "CONFIG SET synchronous-replication yes", "+OK");
+    send(&mut reader, "XREAD BLOCK 0 STREAMS a $");
+    source.client().wait_for_blocked(1);
+    expect(&mut copy.core(1), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    assert!(next(&mut reader).starts_with("-MOVED"));
+}
+
+#[test]
 fn a_shard_message_reaches_the_ingress_of_the_master_and_of_its_replicas_once() {
     let source = masters(2);
     let copy = replicas(&source, 3, &[1, 1]);

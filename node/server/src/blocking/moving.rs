@@ -118,6 +118,8 @@ pub fn end_hopeless_waits(core: &mut Core) {
 /// The same for one wait, unless it can go on at a sibling.
 fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
     let is_importing = core.slot_transfer(slot).is_importing;
+    // As in `OnReplicas::of`. A synchronous replica has writes that are not confirmed yet.
+    let may_read_replica = !core.cluster.config().synchronous || core.env.is_standalone_for(true);
     let Core { clients, cluster, blocked, .. } = core;
     if is_importing && cluster.myself().is_master() {
         // Only the client that sends the slot can wait here, and it must finish.
@@ -127,7 +129,8 @@ fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
     let is_readonly = client.is_some_and(|client| client.is_readonly());
     // A wait of the ingress also stays at a replica whose siblings are promoted before it.
     let only_reads = blocked.get(session).is_some_and(|wait| {
-        (is_readonly || wait.context.origin == Origin::Ingress) && !wait.command.has(table::WRITE)
+        (is_readonly || wait.context.origin == Origin::Ingress && may_read_replica)
+            && !wait.command.has(table::WRITE)
     });
     let transport = client.map(|client| client.transport()).unwrap_or_default();
     let Some(error) = blocked_client_error(cluster, slot, only_reads, transport) else { return };
