@@ -6,13 +6,14 @@
 //! WATCH, notifications and memory accounting work as for any command.
 //!
 //! - This file: the state of a core, as a coordinator and as a participant.
-//! - `protocol`: begins and ends a transaction. `jobs` runs its jobs.
+//! - `protocol`: begins and ends a transaction. `jobs` runs its jobs, and `shares` ties its logs together.
 //! - `turns`: lets a core serve its other clients while some wait for the lock.
 //!
 //! `ingress::cross_core` runs the commands of clients this way, unless `ingress::queued` can do without holding a core.
 
 mod jobs;
 mod protocol;
+mod shares;
 #[cfg(test)]
 mod tests;
 mod turns;
@@ -38,16 +39,6 @@ pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {
     cores.sort_unstable();
     cores.dedup();
     cores
-}
-
-/// What a transaction has to do with the logs of one core.
-#[derive(Debug, Clone, Copy)]
-pub struct Share {
-    pub has_writes: bool,
-    /// A crash could still undo what it has written or read there.
-    pub awaits_aof: bool,
-    /// What it has read there may not be in the stream of the process yet.
-    pub awaits_stream: bool,
 }
 
 /// Why a transaction could not get a further core.
