@@ -91,6 +91,7 @@ pub struct Coordinator {
     written_slot: Option<Slot>,
     /// The entry of a reply queue that waits for the files of the siblings, while the script is suspended.
     commit: Option<(SessionId, u32)>,
+    ending: Option<shares::Ending>,
     /// This core runs the jobs of a sibling now.
     is_held: bool,
     /// This core has a batch open for the transaction of a sibling.
@@ -175,11 +176,6 @@ impl Coordinator {
     #[cfg(test)]
     pub fn hold_for_test(&mut self, is_held: bool) {
         self.is_held = is_held;
-    }
-
-    /// The number of siblings that this core holds.
-    pub fn held_count(&self) -> usize {
-        self.held.len()
     }
 
     /// The core that has confirmed, in the open transaction, that any command may use `slot`.

@@ -14,7 +14,7 @@ use runtime::coordinator::Threads;
 use smallvec::SmallVec;
 
 use crate::coordinator::jobs::{Runner, collect_results, gather};
-use crate::coordinator::shares::seal_shares;
+use crate::coordinator::shares::{end_batch, seal_shares};
 use crate::coordinator::{CoreSet, Cores, Miss, distinct};
 use crate::core::Core;
 use crate::core::message::Message;
@@ -252,7 +252,8 @@ impl Core {
     pub fn end_resumed_cross_core(&mut self) {
         self.end_suspension();
         if let Some((session, reply_seq)) = self.coordinator.commit.take() {
-            let missing = self.request_commits(session, reply_seq);
+            let missing = self.end_commands(session, false);
+            self.request_commits(session, reply_seq);
             self.clients
                 .of_mut(session)
                 .into_iter()
@@ -388,11 +389,6 @@ fn wait_for_lock(core: &mut Core, cores: &CoreSet, patience: Option<u32>) -> Res
 
 /// Ends a transaction, after the blocked clients that it can serve. Returns false if it has missed a core for the first.
 fn finish(core: &mut Core, serves_blocked: bool) -> bool {
-    let end_batch = |core: &mut Core| {
-        if mem::take(&mut core.coordinator.has_batch) {
-            core.end_batch();
-        }
-    };
     let (mut serves, mut has_served) = (serves_blocked, false);
     while (core.coordinator.has_lock() || !has_siblings(core))
         && let Some(core_index) = seal_shares(core, &end_batch, serves)

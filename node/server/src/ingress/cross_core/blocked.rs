@@ -182,7 +182,7 @@ pub fn rerun_cross_core_wait(core: &mut Core, core_index: u16) {
 
 /// Gives the client its reply, behind the append-only files and the replicas of the cores that took part.
 fn finish_wait(core: &mut Core, session: SessionId, resp: &[u8], end: WaitResult) {
-    let commits = if replies_wait_for_siblings(&core.env) { core.coordinator.held_count() } else { 0 };
+    let commits = if replies_wait_for_siblings(&core.env) { core.end_commands(session, false) } else { 0 };
     let commit = core.visit_core(session.core, |home| {
         let reserve = || home.clients.reserve_reply_of(session, ReplyEntry::Commit(commits));
         let commit = (commits > 0).then(reserve).flatten();

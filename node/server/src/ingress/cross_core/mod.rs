@@ -172,11 +172,8 @@ fn replies_wait_for_siblings(env: &Env) -> bool {
 pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequest) {
     let (session, suspended) = (client.session(), core.scripting.running_kind());
     if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
-        let missing = match suspended {
-            Some(_) => 1,
-            None if core.tracking.of(client.index()).is_none() && core.commit_by_own_share() => 0,
-            None => core.request_commits(session, reply_seq),
-        };
+        let missing = if suspended.is_some() { 1 } else { core.end_commands(session, true) };
+        core.request_commits(session, reply_seq);
         if request.is_untied && missing > 0 && core.env.config().persistence.appendonly {
             client.set_ahead(Ahead::Unordered);
         }
