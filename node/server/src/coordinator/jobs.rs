@@ -20,7 +20,8 @@ use crate::writes::with_expired_keys;
 const PATIENCE: u32 = 4;
 const DOUBLINGS_MAX: u32 = 10;
 
-/// Holds `cores` for a transaction that has the lock on only some cores, without waiting long for any.
+/// Holds `cores` for a transaction that has the lock on only some cores, without waiting long for any. A job for all of
+/// them must follow.
 pub(super) fn gather(core: &mut Core, cores: &[u16]) -> Result<(), Miss> {
     let (own, process, state) = (core.env.index(), core.env.process().clone(), &mut core.coordinator);
     let lock = process.coordinator_lock();
@@ -52,7 +53,6 @@ pub(super) fn gather(core: &mut Core, cores: &[u16]) -> Result<(), Miss> {
         core.mesh.send(late, || Message::Missed { is_repeated: misses > 0 });
         return Err(Miss::Late);
     }
-    send_job(core, &new, Runner::Visitor, &|_| ());
     Ok(())
 }
 

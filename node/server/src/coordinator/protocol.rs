@@ -100,13 +100,27 @@ impl Core {
         self.coordinator.has_lock()
     }
 
-    /// Whether the open transaction may send jobs to `cores`, which must be distinct. If not, it has a [`Miss`].
-    pub fn reach(&mut self, cores: &[u16]) -> bool {
+    /// Like [`Core::visit_cores`], for cores that the open transaction may not hold yet. `None` if it has a [`Miss`].
+    pub fn reach<R: Send>(
+        &mut self,
+        cores: &[u16],
+        job: impl Fn(&mut Core) -> R + Sync,
+    ) -> Option<SmallVec<[R; 4]>> {
         // A script that was suspended has let go of its cores, and can do nothing but wait for them.
         let state = &self.coordinator;
         let waits =
             state.has_all() || state.is_suspended && cores.iter().all(|core| state.has_claimed(*core));
-        waits || gather(self, cores).map_err(|miss| self.coordinator.miss = Some(miss)).is_ok()
+        if !waits {
+            gather(self, cores).map_err(|miss| self.coordinator.miss = Some(miss)).ok()?;
+        }
+        Some(self.visit_cores(cores, job))
+    }
+
+    /// The same without a job. Returns whether the transaction holds `cores` now.
+    pub fn hold(&mut self, cores: &[u16]) -> bool {
+        let new =
+            Cores::from_iter(cores.iter().copied().filter(|core| !self.coordinator.held.contains(core)));
+        self.reach(&new, |_| ()).is_some()
     }
 
     /// Runs `work` for a request of this client at a moment at which no transaction holds one of `cores`. Returns `None` if the

@@ -93,7 +93,7 @@ fn only_the_misses_of_a_waiting_request_add_up() {
             super::end_turn(core);
         }
         core.begin_on(Some(&CoreSet::from_iter([0, 1]))).unwrap();
-        assert!(!core.reach(&[1]));
+        assert!(!core.hold(&[1]));
         core.end_cross_core(true);
         super::end_turn(core);
         core.mesh.send_early();

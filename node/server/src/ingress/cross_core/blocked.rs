@@ -130,17 +130,17 @@ pub fn rerun_cross_core_wait(core: &mut Core, core_index: u16) {
         }
         is_taken
     };
-    if !core.reach(&[session.core]) {
+    let answers = core.reach(&[session.core], |home| {
+        let wait = home.blocked.get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
+        Parcel::new(|| wait.map(Blocked::copied))
+    });
+    let Some(mut answers) = answers else {
         if take(core) {
             core.blocked.postpone(session);
         }
         return;
-    }
-    let wait = core.visit_core(session.core, |home| {
-        let wait = home.blocked.get(session).filter(|wait| wait.is_cross_core() && !wait.has_ended());
-        Parcel::new(|| wait.map(Blocked::copied))
-    });
-    let Some(wait) = wait.open() else {
+    };
+    let Some(wait) = answers.remove(0).open() else {
         take(core);
         return;
     };

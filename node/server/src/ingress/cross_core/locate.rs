@@ -297,7 +297,7 @@ fn ask_replicas(core: &mut Core, question: Question, keys: &[&[u8]], slots: &[Sl
     let cluster = Some(&core.cluster).filter(|cluster| cluster.is_process_of_replicas())?;
     let guess = |slot: &Slot| route::replicating_core(cluster, question.coordinator, *slot);
     let guesses: Cores = slots.iter().map(guess).collect::<Option<_>>()?;
-    let cores = Some(distinct(guesses.iter().copied())).filter(|cores| core.reach(cores))?;
+    let cores = Some(distinct(guesses.iter().copied())).filter(|cores| core.hold(cores))?;
     let admitted = core.on_cores(&cores, |core| {
         let index = core.env.index();
         let mut own = keys.iter().zip(&guesses).filter(|(_, guess)| **guess == index);
@@ -327,16 +327,21 @@ pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
     let guesses: SmallVec<[(Slot, u16); 12]> =
         new.map(|slot| (*slot, core.cluster.serving_sibling(*slot).unwrap_or(core.env.index()))).collect();
 
-    let (own, cores) = (core.env.index(), distinct(guesses.iter().map(|(_, core)| *core)));
-    if cores.is_empty() || !core.reach(&cores) {
-        return;
+    if !guesses.is_empty() {
+        hold_and_confirm(core, &distinct(guesses.iter().map(|(_, core)| *core)), &guesses);
     }
+}
+
+/// Holds `cores`, and asks each whether it has all slots that this one thinks, or at least those in `guesses`. Returns false
+/// if it has missed a core.
+pub(super) fn hold_and_confirm(core: &mut Core, cores: &[u16], guesses: &[(Slot, u16)]) -> bool {
+    let own = core.env.index();
     let slots_of = |core_index: &u16| {
         let node = core.cluster.find_node(core.mesh.node_id(*core_index)).filter(|_| *core_index != own)?;
         Some((*core_index, node.slots.clone()))
     };
     let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
-    let answers = core.visit_cores(&cores, |core| {
+    let answers = core.reach(cores, |core| {
         let index = core.env.index();
         let is_confirmed = holds_nothing_back(core)
             && !admission::refuses_commands(core)
@@ -345,7 +350,8 @@ pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
             || expected.iter().any(|(other, slots)| *other == index && *slots == core.cluster.myself().slots);
         (is_confirmed, is_as_expected && !core.cluster.has_open_slots())
     });
-    for (core_index, (is_confirmed, is_trusted)) in cores.into_iter().zip(answers) {
+    let Some(answers) = answers else { return false };
+    for (core_index, (is_confirmed, is_trusted)) in cores.iter().copied().zip(answers) {
         match (is_confirmed, is_trusted) {
             (true, true) => core.coordinator.trust(core_index),
             (true, false) => {
@@ -354,6 +360,7 @@ pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
             (false, _) => {}
         }
     }
+    true
 }
 
 /// Asks one core after another for `key`, as a cluster client follows MOVED and ASK.
@@ -361,7 +368,7 @@ fn follow_key(core: &mut Core, question: Question, key: &[u8]) -> Result<u16, Ob
     let (mut at, mut asking, mut has_asked) = (core.env.index(), false, false);
     let question = Question { is_unmoved: core.coordinator.is_unmoved(question.context.db, key), ..question };
     for _ in 0..HOPS_MAX {
-        if !core.reach(&[at]) {
+        if !core.hold(&[at]) {
             return Err(Obstacle::Later);
         }
         let (answer, is_source) = core.on_core(at, |core| {

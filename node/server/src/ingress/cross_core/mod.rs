@@ -41,7 +41,7 @@ use crate::client::pause::MAY_WRITE;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::client::transaction::Transaction;
 use crate::command::{Demand, Obstacle};
-use crate::coordinator::{CoreSet, Miss, distinct};
+use crate::coordinator::{CoreSet, Miss};
 use crate::core::Core;
 use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
@@ -260,7 +260,7 @@ pub(super) fn admit_command(
 
 /// Holds the cores of a request that has the lock on only some. Returns false if it has missed one.
 fn hold_cores(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>) -> bool {
-    let mut has_all = core.reach(&core.claimed_cores());
+    let mut has_all = locate::hold_and_confirm(core, &core.claimed_cores(), &[]);
     // These cores may have expired keys until now.
     core.update_clock();
     // While this core waited, a client may have subscribed, or replaced a function.
@@ -269,9 +269,8 @@ fn hold_cores(core: &mut Core, client: &mut Client, command: CommandRef, args: &
             let cores = cores_of_command(core, command, args);
             has_all = match cores == CoreSet::ALL || core.coordinator.is_brief() && !cores.is_brief() {
                 true => core.coordinator.require_all(),
-                false => {
-                    core.reach(&distinct(core.all_cores().into_iter().filter(|core| cores.contains(*core))))
-                }
+                false => core
+                    .hold(&Vec::from_iter(core.all_cores().into_iter().filter(|core| cores.contains(*core)))),
             };
         }
     });

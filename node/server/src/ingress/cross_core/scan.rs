@@ -52,9 +52,8 @@ pub(super) fn hold_owners(
     for _ in 0..RANGES_MAX {
         let Some(slot) = next.filter(|_| missing > 0) else { break };
         let Some(owner) = owner_of(core, slot) else { break };
-        core.reach(&[owner]).then_some(()).ok_or(Obstacle::Later)?;
-        let (admitted, range) =
-            core.visit_core(owner, |core| (admit(core), own_range(core, db, slot, missing)));
+        let answers = core.reach(&[owner], |core| (admit(core), own_range(core, db, slot, missing)));
+        let (admitted, range) = answers.ok_or(Obstacle::Later)?.remove(0);
         admitted.open()?;
         let Some((end, keys)) = range else { break };
         cores.extend((!cores.contains(&owner)).then_some(owner));
