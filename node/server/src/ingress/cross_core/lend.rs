@@ -14,7 +14,7 @@ use base::{Slot, key_slot};
 use commands::table::{CommandRef, CrossCore, Lend};
 use commands::{Args, Error, ExpiredKeys, OwnersPart, table};
 use resp::{ParsedReply, Proto, Reply, ReplyHeader, ReplyReader};
-use store::SlotTable;
+use store::{DbIndex, SlotTable};
 
 use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
@@ -42,6 +42,17 @@ impl Loans {
         Ok(Loans(slots))
     }
 
+    /// Takes the tables of `core` out of the database `db`, or puts them back.
+    fn exchange(&self, core: &mut Core, db: DbIndex) {
+        let index = core.env.index();
+        in_database(core, db, |core| {
+            self.each(
+                |owner| owner == index,
+                |slot, table| core.data.keys_mut().exchange_uncounted(slot, table),
+            )
+        });
+    }
+
     fn each(&self, of_owner: impl Fn(u16) -> bool, mut work: impl FnMut(Slot, &mut SlotTable)) {
         for (slot, (_, table)) in self.0.iter().filter(|(_, (owner, _))| of_owner(*owner)) {
             work(*slot, &mut table.lock().unwrap_or_else(PoisonError::into_inner));
@@ -61,43 +72,32 @@ pub(super) fn run_with_lent_keys(
     let keys: Vec<&[u8]> = named.iter().copied().chain(unnamed.iter().map(Vec::as_slice)).collect();
     let owners = locate(core, Demand::step(command), &keys, context).map_err(Obstacle::into_error)?;
     let (loans, mut lenders) = (Loans::new(&keys, &owners)?, distinct(owners.iter().copied()));
-    let existing = core.visit_cores(&lenders, |core| prepare_keys(core, request, &keys, &owners));
     let written = written_key(command, request.words)?;
+    // All of them lend, because the borrower may depend on their answers.
+    let existing = core.visit_cores(&lenders, |core| {
+        let first = prepare_keys(core, request, &keys, &owners);
+        loans.exchange(core, context.db);
+        first
+    });
     let place = match written {
         Some(key) => keys.iter().position(|one| *one == key),
         None => existing.into_iter().flatten().min(),
     };
     let borrower = owners[place.unwrap_or(0)];
     lenders.retain(|core| *core != borrower);
-    let exchange = |core: &mut Core| {
-        in_database(core, context.db, |core| {
-            let index = core.env.index();
-            loans.each(
-                |owner| owner == index,
-                |slot, table| core.data.keys_mut().exchange_uncounted(slot, table),
-            );
-        })
-    };
-    core.visit_cores(&lenders, exchange);
     let (outcome, rest, is_replicated) = core.visit_core(borrower, |core| {
+        loans.exchange(core, context.db);
         in_database(core, context.db, |core| run_borrowing(core, request, &loans, written))
     });
-    core.visit_cores(&lenders, exchange);
-    if let Some(OwnersPart { words, event }) = rest.open() {
-        let words: Words<'_> = words.iter().map(Vec::as_slice).collect();
-        let step = request.step(table::find(words[0]).expect("handlers name commands of the table"), &words);
-        core.visit_core(loans.0[&key_slot(words[1])].0, |core| {
-            let outcome = run_as_job(core, step, &mut |core| {
-                let first =
-                    core.data.effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
-                first.into_iter().for_each(|(_, name)| *name = event);
-                core.propagation.mute_journal(is_replicated);
-            });
-            core.propagation.mute_journal(false);
-            outcome
-        })
-        .open();
-    }
+    let rest = rest.open();
+    core.visit_cores(&lenders, |core| {
+        loans.exchange(core, context.db);
+        if let Some(part) =
+            rest.as_ref().filter(|part| loans.0[&key_slot(&part.words[1])].0 == core.env.index())
+        {
+            run_owners_part(core, request, part, is_replicated);
+        }
+    });
     let outcome = outcome.open();
     if command.cross_core == CrossCore::Lend(Lend::EachStream)
         && !ReplyReader::new(&outcome.reply, 0).is_error()
@@ -110,6 +110,19 @@ pub(super) fn run_with_lent_keys(
         return Ok(read.unwrap_or(outcome));
     }
     Ok(outcome)
+}
+
+/// Takes from a lent key what the command has moved. The replicas of the process may have got that with the command.
+fn run_owners_part(core: &mut Core, request: Request<'_>, part: &OwnersPart, is_replicated: bool) {
+    let words: Words<'_> = part.words.iter().map(Vec::as_slice).collect();
+    let step = request.step(table::find(words[0]).expect("handlers name commands of the table"), &words);
+    run_as_job(core, step, &mut |core| {
+        let first = core.data.effects_mut().touched.first_mut().and_then(|touch| touch.event.as_mut());
+        first.into_iter().for_each(|(_, name)| *name = part.event);
+        core.propagation.mute_journal(is_replicated);
+    })
+    .open();
+    core.propagation.mute_journal(false);
 }
 
 /// The keys that SORT reads by its patterns. `owner` has the key that it sorts.
