@@ -138,7 +138,7 @@ pub fn check(mut file: impl Read + Seek, range: Range<u64>, step: usize) -> io::
 pub fn checksum_at_cut(mut file: impl Read + Seek, len: u64) -> io::Result<Vec<u8>> {
     const STEP: usize = 256 * 1024;
     let (end, mut sum, mut line) = (check(&mut file, 0..len, STEP)?, Checksum::default(), Vec::new());
-    if end.summed > 0 && end.valid == len {
+    if end.valid == len && (end.summed > 0 || check(&mut file, 0..u64::MAX, STEP)?.summed > 0) {
         walk(&mut file, end.summed..len, STEP, |_, bytes, _| {
             sum.add(bytes);
             true
@@ -266,13 +266,15 @@ mod tests {
 
     #[test]
     fn what_a_cut_leaves_of_a_write_gets_a_checksum_again() {
-        let file = in_series([set(b"1"), [set(b"2"), set(b"3")].concat()]).concat();
-        let len = summed(set(b"1")).len() + set(b"2").len();
-        let line = checksum_at_cut(io::Cursor::new(&file), len as u64).unwrap();
-        let mut cut = [&file[..len], &line, NO_CHECKSUM.as_bytes(), &file].concat();
-        assert_eq!(end_of(&cut).valid, cut.len() as u64);
-        cut[len - 3] ^= 1;
-        assert!(end_of(&cut).is_corrupt);
+        let write = [set(b"1"), set(b"2")].concat();
+        let file = in_series([write.clone(), write.clone()]).concat();
+        for len in [0, summed(write).len()].map(|start| start + set(b"1").len()) {
+            let line = checksum_at_cut(io::Cursor::new(&file), len as u64).unwrap();
+            let mut cut = [&file[..len], &line, NO_CHECKSUM.as_bytes(), &file].concat();
+            assert_eq!(end_of(&cut).valid, cut.len() as u64);
+            cut[len - 3] ^= 1;
+            assert!(end_of(&cut).is_corrupt, "{len}");
+        }
         let foreign = [set(b"1"), set(b"2")].concat();
         assert_eq!(checksum_at_cut(io::Cursor::new(foreign), set(b"1").len() as u64).unwrap(), b"");
     }
