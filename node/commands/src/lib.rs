@@ -43,4 +43,5 @@ pub use error::Error;
 pub use generic::{ClusterScan, decode, other_database, propagate_value};
 pub use json::set::fails_to_assign;
 pub use long_reply::LongReply;
+pub use scan::parse_cursor;
 pub use sort::keys_of_patterns;

@@ -23,7 +23,10 @@ pub(crate) struct ScanOptions<'a> {
 }
 
 /// Parses a cursor. Like `strtoul`, this accepts any 64-bit number, an optional sign, and an empty text for 0.
-pub(crate) fn parse_cursor(text: &[u8]) -> Result<u64, Error> {
+///
+/// # Errors
+/// It is no such number.
+pub fn parse_cursor(text: &[u8]) -> Result<u64, Error> {
     let (negative, digits) = match text {
         b"" => return Ok(0),
         [b'-', digits @ ..] => (true, digits),

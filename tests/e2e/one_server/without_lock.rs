@@ -61,6 +61,23 @@ fn a_request_that_has_held_its_cores_leaves_their_other_slots_readable() {
 }
 
 #[test]
+fn a_read_that_holds_its_cores_waits_only_for_the_logs_that_are_behind() {
+    let mut server = Server::start(4, &["--appendonly", "yes"]);
+    let [mut writer, mut early, mut other] = [0, 2, 2].map(|core| server.client_on(core));
+    expect(&mut writer, "SADD b begun;SADD a old;WAITAOF 1 0 0", "*[:1");
+    expect(&mut server.core(0), "DEBUG AOF-FLUSH-SLEEP 1000000000", "+OK");
+    send(&mut writer, "SMOVE b c begun");
+    wait_until("core 1 has done its part", || has_logged(&server, "begun"));
+    let mut home = server.core(2);
+    send(&mut early, "SUNION c d");
+    wait_until("it has run", || home.info("ringmaster_ingress_requests_held") == "1");
+    expect(&mut other, "SUNION a d", "*[old]");
+    server.crash_and_restart(&[]);
+    assert_eq!(early.read(), None);
+    expect(&mut server.client(), "EXISTS c", ":0");
+}
+
+#[test]
 fn a_write_that_waits_for_the_log_of_a_busy_core_holds_up_only_the_reads_of_its_slots() {
     let mut server = Server::start(4, &["--appendonly", "yes"]);
     let [mut slow, mut near, mut far] = [3, 1, 2].map(|core| server.client_on(core));
@@ -108,7 +125,9 @@ fn everyday_requests_take_no_lock() {
         "MSET a 1 b 2 c 3 d 4;MULTI;INCR a;MGET d c b a;UNLINK b c;EXEC",
         "*[:2, *[4, 3, 2, 2], :2]",
     );
-    expect(&mut client, "SCAN 0", "*[0, *[d, a]]");
+    for (cursor, reply) in [("0", "*[0, *[d, a]]"), ("+015000", "*[0, *[a]]"), ("x", "-ERR invalid cursor")] {
+        expect(&mut client, &format!("SCAN {cursor}"), reply);
+    }
     expect(&mut client, "DEL a d;RPUSH d low;RPUSH c high", ":1");
     expect(&mut client, "BRPOP b c d 0", "*[c, high]");
     expect(&mut client, "BLMPOP 0 3 b c d LEFT", "*[d, *[low]]");

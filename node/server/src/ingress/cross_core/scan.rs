@@ -36,7 +36,9 @@ fn only_slot(words: &[&[u8]]) -> Option<Slot> {
 
 /// The slot at which a call begins.
 pub(super) fn first_slot(words: &[&[u8]]) -> Option<Slot> {
-    only_slot(words).or_else(|| Slot::new((parse_integer(words[1])? as u64 % SLOT_COUNT as u64) as u16))
+    // Any core can refuse an invalid cursor.
+    let cursor = commands::parse_cursor(words[1]).unwrap_or(0);
+    only_slot(words).or(Slot::new((cursor % SLOT_COUNT as u64) as u16))
 }
 
 /// Holds the cores of a call, and has each `admit` it.
