@@ -199,8 +199,8 @@ fn the_file_buffers_of_a_save_evict_nothing() {
 
 #[test]
 fn a_little_garbage_opens_no_server_that_is_far_over_its_limit() {
-    for cores in [1, 2] {
-        let (_server, mut client) = cache(cores, "noeviction", 15);
+    for (cores, policy) in [(1, "noeviction"), (2, "noeviction"), (1, "volatile-lru"), (2, "volatile-ttl")] {
+        let (_server, mut client) = cache(cores, policy, 15);
         let members = |part: u32| (0..1000).map(|n| format!(" {part}:{n}")).collect::<String>();
         client.lines((0..200).map(|part| format!("SADD a{}", members(part))));
         assert_eq!(client.line("SETRANGE b 50000000 x"), Value::Integer(50_000_001));

@@ -42,14 +42,24 @@ pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {
     core.shared.memory.set_offer(core.env.index(), offer);
 }
 
-/// The number of keys in `offer` that the policy may evict. Garbage counts as one.
-fn candidates_of(env: &Env, offer: Offer) -> u64 {
-    let keys = match policy_of(env) {
+/// The number of keys in `offer` that the policy may evict.
+fn evictable_keys(env: &Env, offer: Offer) -> u64 {
+    match policy_of(env) {
         MaxmemoryPolicy::NoEviction => 0,
         policy if only_expiring(policy) => offer.expiring,
         _ => offer.keys,
-    };
-    keys.max(u64::from(offer.score == Offer::GARBAGE))
+    }
+}
+
+/// The same, but garbage counts as one.
+fn candidates_of(env: &Env, offer: Offer) -> u64 {
+    evictable_keys(env, offer).max(u64::from(offer.score == Offer::GARBAGE))
+}
+
+/// Whether the policy protects all keys of the process, as last published.
+pub(super) fn protects_all_keys(core: &Core) -> bool {
+    let mut offers = (0..core.env.process().core_count() as u16).map(|one| core.shared.memory.offer(one));
+    may_refuse_writes(core.env.config()) && offers.all(|offer| evictable_keys(&core.env, offer) == 0)
 }
 
 /// The number of keys of this core that the policy may evict, as last published.

@@ -11,7 +11,8 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::eviction::Eviction;
 use crate::eviction::choice::{
-    best_core, find_candidate, must_not_evict, own_candidates, publish_offer, score_of_siblings,
+    best_core, find_candidate, must_not_evict, own_candidates, protects_all_keys, publish_offer,
+    score_of_siblings,
 };
 use crate::eviction::memory::{counted_memory, excess, is_far_over_limit, publish_memory, settle};
 use crate::scheduler::SLICE;
@@ -58,11 +59,11 @@ pub fn make_room(core: &mut Core) {
         core.eviction.out_of_memory = false;
         return;
     }
-    let (tenacity, policy) = (limits.maxmemory_eviction_tenacity, limits.maxmemory_policy);
+    let tenacity = limits.maxmemory_eviction_tenacity;
     core.eviction.out_of_memory = if excess(core) > 0 {
         match evict_for(core, time_limit(tenacity)) {
             // The garbage may be much less than the excess.
-            EvictionResult::MoreToEvict => policy == MaxmemoryPolicy::NoEviction && is_far_over_limit(core),
+            EvictionResult::MoreToEvict => is_far_over_limit(core) && protects_all_keys(core),
             result => result == EvictionResult::NothingToEvict,
         }
     } else {
@@ -166,9 +167,9 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
         if core_index != own && shared.debt(core_index) >= limit.debt_max {
             return EvictionResult::WaitingFor(core_index);
         }
-        if shared.charge(core_index, if has_siblings || !evicts { limit.step } else { excess })
-            && core_index != own
-        {
+        // A debt counts as free memory, and the garbage alone may not pay it.
+        let debt = if has_siblings || protects_all_keys(core) { limit.step } else { excess };
+        if shared.charge(core_index, debt) && core_index != own {
             probe::mark(Mark::SiblingMustEvict);
             core.mesh.send(core_index, || Message::Evict { waits: false });
         }
