@@ -88,6 +88,13 @@ pub enum OnReplicas {
     Refuse,
 }
 
+/// Whether clients of the ingress read replica cores without READONLY. A synchronous replica has writes that are not confirmed
+/// yet, and a client that is still here after a failover has not asked for those, or for stale data.
+#[inline]
+pub fn ingress_reads_replicas(env: &Env, cluster: &Cluster) -> bool {
+    !cluster.config().synchronous || env.is_standalone_for(true)
+}
+
 impl OnReplicas {
     /// Decides for a command. `flags` returns its flags, which for a script are those that it declares.
     #[inline(always)]
@@ -96,8 +103,7 @@ impl OnReplicas {
             return OnReplicas::AsUsual;
         }
         let (flags, is_standalone) = (flags(), env.is_standalone_for(is_ingress));
-        // A client that is still here after a failover has not asked for data that may be stale.
-        if cluster.config().synchronous && !is_standalone {
+        if !ingress_reads_replicas(env, cluster) {
             return OnReplicas::AsUsual;
         }
         // A script that declares nothing may write. A client that knows redirections is better off at the master.

@@ -14,7 +14,7 @@ use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
-use crate::route::{Route, RouteFlags, blocked_client_error, core_of_node, refusal};
+use crate::route::{Route, RouteFlags, blocked_client_error, core_of_node, ingress_reads_replicas, refusal};
 
 /// How often a wait is passed on in a row. The limit breaks a loop between cores that each take the other for the owner.
 const HOPS_MAX: u8 = 8;
@@ -118,8 +118,7 @@ pub fn end_hopeless_waits(core: &mut Core) {
 /// The same for one wait, unless it can go on at a sibling.
 fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
     let is_importing = core.slot_transfer(slot).is_importing;
-    // As in `OnReplicas::of`. A synchronous replica has writes that are not confirmed yet.
-    let may_read_replica = !core.cluster.config().synchronous || core.env.is_standalone_for(true);
+    let may_read_replica = ingress_reads_replicas(&core.env, &core.cluster);
     let Core { clients, cluster, blocked, .. } = core;
     if is_importing && cluster.myself().is_master() {
         // Only the client that sends the slot can wait here, and it must finish.
