@@ -98,6 +98,19 @@ fn a_confirmation_waits_for_an_earlier_forwarded_reply_even_if_replies_are_off()
 }
 
 #[test]
+fn only_the_commands_on_its_slot_travel_with_a_watch() {
+    for (lines, at_once, later) in [
+        (["WATCH a {a}2", "INCR a"], "+OK :1", ""),
+        (["WATCH a", "INCR d"], "+OK", ":1"),
+        (["WATCH d a", "INCR a"], "+OK", ":1"),
+    ] {
+        let mut pair = Pair::with_open_gates();
+        pair.send_pipeline(&lines);
+        assert_eq!([pair.exchange(), pair.exchange()], [at_once, later], "{lines:?}");
+    }
+}
+
+#[test]
 fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
     let mut pair = Pair::with_open_gates();
     let mut transaction = |is_disturbed: bool| {

@@ -6,10 +6,11 @@ use commands::{Args, CommandResult};
 
 use crate::client::connection::Client;
 use crate::client::gather::{PartialReply, ReplyMerge};
-use crate::client::reply_queue::ReplyEntry;
+use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
 use crate::ingress::forward::{core_of_slot, header_of, send_request};
 use crate::mesh::frame::Kind;
+use crate::route::{self, KeySlots};
 use crate::writes::watch_key;
 
 /// WATCH: each key is watched on the core that owns it.
@@ -30,6 +31,7 @@ pub fn watch_on_process(
             .clients
             .reserve_reply(client, ReplyEntry::Gather(Box::new(PartialReply::new(ReplyMerge::Ok, parts)))),
     };
+    let slots = route::keys_of(&command, args);
     for (key, owner) in args[1..].iter().zip(owners) {
         let Some(core_index) = owner else {
             client.open_transaction().watch_here();
@@ -40,6 +42,10 @@ pub fn watch_on_process(
         client.open_transaction().watch_at(core_index, db, key);
         let header = header_of(&core.tracking, client, Kind::Watch, command, key_slot(key), reply_seq);
         send_request(core, &header, &Args::new(&[args[0], key]), core_index);
+        // The reads that usually follow take the same way, so they need not wait for the reply.
+        if let KeySlots::In(slot) = slots {
+            client.set_ahead(Ahead::InSlot(slot));
+        }
     }
     Ok(())
 }
