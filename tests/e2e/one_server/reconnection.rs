@@ -76,3 +76,22 @@ fn a_failover_is_final_once_its_target_has_accepted() {
     wait_until("the failover has ended", || admin.info("master_failover_state") == "no-failover");
     assert_eq!(admin.info("role"), "slave");
 }
+
+#[test]
+fn a_command_that_fails_on_a_replica_of_the_process_ends_it_if_that_is_configured() {
+    const DIVERGE: &str = "EVAL \"redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'a')\" 0;RPUSH a x";
+    for (behavior, lines) in
+        [("ignore", DIVERGE), ("panic-on-replicas", DIVERGE), ("panic", "SELECT 2;INCR a")]
+    {
+        let master = Server::start(1, &[]);
+        let mut replica = Server::start(2, &["--propagation-error-behavior", behavior, "--databases", "2"]);
+        let (mut writer, mut reader) = (master.client(), follow(replica.ingress, master.ingress));
+        expect(&mut writer, &format!("SET a text;{lines}"), ":1");
+        if behavior == "ignore" {
+            wait_until("it has synchronized again", || reader.line("TYPE a").text() == "list");
+        } else {
+            wait_until("it gives up", || replica.process.log().contains("This replica panicked"));
+            assert!(!replica.process.wait_for_end());
+        }
+    }
+}

@@ -74,8 +74,8 @@ group! {
     /// Maximum lag in seconds of a replica that counts for `min-replicas-to-write`.
     min_replicas_max_lag: u32 =
         number("min-replicas-max-lag", 0, INT_MAX, "10").alias("min-slaves-max-lag");
-    /// What the server does when a replicated command fails. A process that follows a master as a whole always begins
-    /// a full synchronization.
+    /// What the server does when a replicated command fails. With `ignore`, a process that follows a master as a whole
+    /// begins a full synchronization.
     propagation_error_behavior: PropagationError =
         one_of("propagation-error-behavior", PropagationError::WORDS, "ignore");
 }

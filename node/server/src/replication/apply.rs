@@ -260,25 +260,28 @@ fn report_progress(core: &mut Core, now: u64) {
     }
 }
 
-/// Logs a command that ran on the master and fails here: the data of the two may now differ. Ends the process
-/// unless `propagation-error-behavior` is `ignore`. Replication stops if the command, or its form, `is_unknown`.
+/// Logs a command that ran on the master and fails here: the data of the two may now differ. Replication stops if
+/// the command, or its form, `is_unknown`.
 fn fail_command(core: &mut Core, args: &Args<'_>, error: &commands::Error, is_unknown: bool) {
     let command = String::from_utf8_lossy(args[0]);
     warning!(
         "== CRITICAL == This replica is sending an error to its primary: '{error}' after processing the command \
          '{command}'"
     );
-    if core.env.config().replication.propagation_error_behavior != PropagationError::Ignore {
-        fatal(&format!(
-            "This replica panicked sending an error to its primary after processing the command '{command}'"
-        ));
-    }
+    panic_if_configured(&core.env, &format!("after processing the command '{command}'"));
     // An in-sync replica must not acknowledge a write that it lacks. SETSLOT is none, and can fail when a role has
     // changed since the master checked it.
     let is_set_slot = args.len() > 1 && args.is(0, "cluster") && args.is(1, "setslot");
     if is_unknown || core.env.config().ringmaster.synchronous_replication && !is_set_slot {
         core.replication.stop(&mut core.clients, args[0]);
         core.cluster.set_replication(core.replication.facts());
+    }
+}
+
+/// Ends the process unless `propagation-error-behavior` is `ignore`. `cause` says which command of its master has failed.
+pub fn panic_if_configured(env: &Env, cause: &str) {
+    if env.config().replication.propagation_error_behavior != PropagationError::Ignore {
+        fatal(&format!("This replica panicked sending an error to its primary {cause}"));
     }
 }
 

@@ -48,7 +48,10 @@ mod waits;
 use std::sync::Arc;
 use std::time::Instant;
 
-pub use apply::{ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, receive_stream};
+pub use apply::{
+    ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, panic_if_configured,
+    receive_stream,
+};
 use base::NodeId;
 use cluster::SlotSet;
 pub use connect::{Connection, Ended, LinkTask};

@@ -18,7 +18,9 @@ use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::{NOT_WHOLE, install};
 use crate::ingress::follow::{shared, with_cores};
 use crate::replication::process::{Failover, Shared, is_whole};
-use crate::replication::{Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command};
+use crate::replication::{
+    Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command, panic_if_configured,
+};
 use crate::storage::{StagedLoad, record_applied};
 
 /// Bytes per read and core. The cores are held while their commands of one read run.
@@ -121,16 +123,23 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
     let (core, mut acks, mut last_writer) = (task.core(), Acks::default(), None);
     let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
     task.report(Link::Following)?;
+    let on_error = |core: &Core, why: &str| panic_if_configured(&core.env, &format!("because {why}"));
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
         while let (bytes @ [_, ..], db) = commands.complete_bytes() {
-            let run = |core: &mut Core| Some(apply(core, &commands, &mut last_writer)?.map_err(Ended::from));
+            let run = |core: &mut Core| {
+                let outcome = apply(core, &commands, &mut last_writer)?;
+                Some(outcome.inspect_err(|failure| on_error(core, &failure.why)).map_err(Ended::from))
+            };
             change_keys(task, run, |shared| shared.relay(bytes, db)).await?;
             if commands.remove_complete() {
                 executor::yield_now().await;
             }
         }
-        commands.error.take().map_or(Ok(()), |why| Err(Ended::Unusable(why)))?;
+        if let Some(why) = commands.error.take() {
+            on_error(&core.borrow(), &why);
+            return Err(Ended::Unusable(why));
+        }
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
