@@ -26,10 +26,14 @@ struct Receiver {
 }
 
 impl Receiver {
-    /// Does what `Mesh::flush` does, once for each message.
-    fn send(&self, sender: usize, messages: usize) {
+    /// Does what `Mesh::flush` does, once for each message. The first `lazy` ones can wait.
+    fn send(&self, sender: usize, messages: usize, lazy: usize) {
         for count in 1..=messages {
             self.pushed[sender].store(count, Release);
+            if count <= lazy {
+                self.waker.report_lazy_mail(1 << sender);
+                continue;
+            }
             self.waker.report_mail(1 << sender);
             if let Some(ring_fd) = self.waker.claim_wake_up() {
                 assert_eq!(ring_fd, RING_FD);
@@ -57,14 +61,14 @@ impl Receiver {
     }
 }
 
-/// Explores a core whose siblings send so many `messages` each.
-fn check(messages: &'static [usize]) {
+/// Explores a core whose siblings send so many `messages` each, of which the first `lazy` can wait.
+fn check(messages: &'static [usize], lazy: usize) {
     explore(if messages.len() > 1 { 2 } else { 3 }, move || {
         let pushed = messages.iter().map(|_| AtomicUsize::new(0)).collect();
         let receiver = Arc::new(Receiver { waker: CoreWaker::new(), pushed, ring: Notify::new() });
         let start = |sender: usize| {
             let receiver = receiver.clone();
-            thread::spawn(move || receiver.send(sender, messages[sender]))
+            thread::spawn(move || receiver.send(sender, messages[sender], lazy))
         };
         let senders: Vec<_> = (0..messages.len()).map(start).collect();
         receiver.receive(messages);
@@ -74,10 +78,15 @@ fn check(messages: &'static [usize]) {
 
 #[test]
 fn every_message_of_one_sibling_arrives() {
-    check(&[3]);
+    check(&[3], 0);
+}
+
+#[test]
+fn a_message_that_can_wait_arrives_with_the_next() {
+    check(&[2], 1);
 }
 
 #[test]
 fn the_messages_of_two_siblings_arrive() {
-    check(&[1, 1]);
+    check(&[1, 1], 0);
 }

@@ -103,3 +103,16 @@ fn only_the_misses_of_a_waiting_request_add_up() {
         core.coordinator.note_answer(1);
     }
 }
+
+#[test]
+fn only_a_message_that_cannot_wait_must_be_taken_before_a_core_is_held() {
+    let mut cores = Core::siblings_for_test(2, |_| ());
+    let [core, sibling] = &mut cores[..] else { unreachable!("there are two") };
+    let session = SessionId { core: 0, index: 0, generation: 0 };
+    for is_urgent in [false, true] {
+        core.mesh.send(1, || if is_urgent { Message::Turn } else { Message::EndWait(session, 1) });
+        core.mesh.send_early();
+        assert_eq!(core.mesh.has_mail_for(1), is_urgent);
+        assert!(sibling.mesh.next().is_some());
+    }
+}

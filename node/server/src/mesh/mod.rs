@@ -395,7 +395,7 @@ impl<M: Payload> Mesh<M> {
         self.any_of(self.addressed & bit_of(core.into()), PeerQueue::has_outgoing)
     }
 
-    /// Whether messages have come for a sibling since it last looked.
+    /// Whether messages that cannot wait have come for a sibling since it last looked.
     pub fn has_mail_for(&self, core: u16) -> bool {
         self.peers[usize::from(core)].as_ref().is_some_and(|peer| peer.waker.mail() != 0)
     }
@@ -446,7 +446,7 @@ impl<M: Payload> Mesh<M> {
             let Some(peer) = peer.as_mut().filter(|peer| peer.backlog.is_empty()) else { continue };
             peer.backlog.shrink_to_fit();
             if peer.sender.shrink() {
-                peer.waker.report_mail(self.own);
+                peer.waker.report_lazy_mail(self.own);
             }
         }
         let is_large = |buffer: &Vec<u8>| buffer.is_empty() && buffer.capacity() > 4 * NEW_BUFFER;

@@ -97,7 +97,7 @@ impl<M: Payload> PeerQueue<M> {
                 }
             }
         }
-        self.waker.report_mail(sender);
+        if self.must_wake { self.waker.report_mail(sender) } else { self.waker.report_lazy_mail(sender) }
     }
 
     /// How long until the next flush is due, if there is something to send. The receiver does not report that it has made room.

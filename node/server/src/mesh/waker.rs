@@ -18,6 +18,8 @@ pub(super) type CoreBits = u64;
 pub(super) struct CoreWaker {
     /// The siblings that have sent something since the core last looked.
     mail: AtomicU64,
+    /// Those whose messages can wait. The core may sleep with them, and be held without taking them first.
+    lazy_mail: AtomicU64,
     waiting: AtomicBool,
     ring_fd: AtomicI32,
 }
@@ -33,10 +35,16 @@ impl CoreWaker {
         self.ring_fd.store(ring_fd, Ordering::Release);
     }
 
-    /// Tells the core that `sender` has put messages into its queue. [`CoreWaker::claim_wake_up`] must follow, unless they can wait.
+    /// Tells the core that `sender` has put messages into its queue. [`CoreWaker::claim_wake_up`] must follow.
     #[inline]
     pub fn report_mail(&self, sender: CoreBits) {
         self.mail.fetch_or(sender, Ordering::SeqCst);
+    }
+
+    /// The same for messages that can wait until the core runs for another reason.
+    #[inline]
+    pub fn report_lazy_mail(&self, sender: CoreBits) {
+        self.lazy_mail.fetch_or(sender, Ordering::SeqCst);
     }
 
     /// The ring of the core if the caller must wake it up. Of several senders, only one gets it.
@@ -52,10 +60,13 @@ impl CoreWaker {
         self.mail.load(Ordering::SeqCst)
     }
 
-    /// Returns the siblings that have reported mail, and forgets them. It may miss a recent report, which stays.
+    /// Returns the siblings that have reported either kind, and forgets them. It may miss a recent report, which stays.
     #[inline]
     pub fn take_mail(&self) -> CoreBits {
-        if self.mail.load(Ordering::Relaxed) == 0 { 0 } else { self.mail.swap(0, Ordering::SeqCst) }
+        let take = |mail: &AtomicU64| {
+            if mail.load(Ordering::Relaxed) == 0 { 0 } else { mail.swap(0, Ordering::SeqCst) }
+        };
+        take(&self.mail) | take(&self.lazy_mail)
     }
 
     /// Announces that the core is about to sleep, and returns whether it may. `is_quiet` must look at the queues of the
