@@ -72,7 +72,7 @@ pub struct Coordinator {
     ties_own_log: bool,
     has_turn: bool,
     /// It has given up waiting for the lock since the last run of the cron.
-    is_behind_stall: bool,
+    lock_timed_out: bool,
     /// The cores that the clients need which await the turn.
     wanted: CoreSet,
     /// The clients that are postponed until this core has the turn. It has asked for that if there are any.

@@ -192,10 +192,10 @@ impl Core {
             let cores = if needs_all { CoreSet::ALL } else { cores_of_waiter(self) };
             let Some((session, _)) = self.blocked.next_due() else { return };
             if self.busy_script_error().is_some()
-                || has_siblings(self) && wait_unless_stalled(self, &cores) != Ok(true)
+                || has_siblings(self) && lock_with_timeout(self, &cores) != Ok(true)
             {
                 // The end of the suspended script, the turn or the cron brings it back. The clients behind it need not wait.
-                if self.coordinator.is_behind_stall {
+                if self.coordinator.lock_timed_out {
                     self.coordinator.take_turn(&self.shared.turns, self.env.index(), session, &cores);
                 }
                 self.blocked.take_due_of(session);
@@ -358,23 +358,22 @@ fn lock_in_turn(core: &mut Core, session: SessionId, cores: &CoreSet) -> Result<
     {
         return Ok(true);
     }
-    Ok(core.coordinator.take_turn(&core.shared.turns, own, session, cores)
-        && wait_unless_stalled(core, cores)?)
+    Ok(core.coordinator.take_turn(&core.shared.turns, own, session, cores) && lock_with_timeout(core, cores)?)
 }
 
 /// Takes the lock, unless a transaction keeps it so long that this core had better serve its other clients.
-fn wait_unless_stalled(core: &mut Core, cores: &CoreSet) -> Result<bool, Error> {
+fn lock_with_timeout(core: &mut Core, cores: &CoreSet) -> Result<bool, Error> {
     let (now_ms, pulses) = (core.env.steady_ms(), core.mesh.pulses());
     let is_stalled = pulses.is_any_late(now_ms)
         && core.env.process().coordinator_lock().is_behind(cores, |owner| pulses.is_late(owner, now_ms));
     let patience = match is_stalled {
         // Each of its waiting clients would cost a millisecond.
-        true => u32::from(!core.coordinator.is_behind_stall),
+        true => u32::from(!core.coordinator.lock_timed_out),
         false => probe::limit(LOCK_PATIENCE, 2),
     };
     let has_lock = wait_for_lock(core, cores, Some(patience))?;
     if !has_lock {
-        core.coordinator.is_behind_stall = true;
+        core.coordinator.lock_timed_out = true;
         core.scheduler.wake_cron();
     }
     Ok(has_lock)

@@ -70,12 +70,12 @@ impl Coordinator {
 
     /// Whether clients wait for the turn or for the lock. Nobody wakes them if a stalled core keeps that.
     pub fn has_waiting_clients(&self) -> bool {
-        self.is_behind_stall || !self.awaiting_turn.is_empty()
+        self.lock_timed_out || !self.awaiting_turn.is_empty()
     }
 
     /// For the cron: whether these clients must try again.
     pub fn take_retry(&mut self, is_any_late: bool) -> bool {
-        mem::take(&mut self.is_behind_stall) || is_any_late && !self.awaiting_turn.is_empty()
+        mem::take(&mut self.lock_timed_out) || is_any_late && !self.awaiting_turn.is_empty()
     }
 
     /// The turn has come to this core.
