@@ -94,10 +94,13 @@ pub fn choose_path(
         return is_ordered
             .then(|| if command.is_script() { path_of(core, client, command, args, keys) } else { path });
     }
+    // Not after WATCH: another client could see what the script has done, and still change a key before it is watched.
+    let may_overtake = command.is_script()
+        && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes
+        && client.transaction().is_none();
     // Messages for one slot take one way, unless its keys are moving.
     let is_on_same_way = matches!((client.ahead(), keys), (Ahead::InSlot(earlier), KeySlots::In(slot))
-        if earlier == slot && !core.env.process().any_core(CoreState::HoldsWrites)
-            || command.is_script() && core.env.config().ringmaster.ingress_parallel_scripts == ParallelScripts::Yes);
+        if may_overtake || earlier == slot && !core.env.process().any_core(CoreState::HoldsWrites));
     client.expect_requests(true);
     (is_on_same_way && path != Path::AnyCore && !minds_messages).then_some(Path::Owner)
 }

@@ -111,6 +111,15 @@ fn only_the_commands_on_its_slot_travel_with_a_watch() {
 }
 
 #[test]
+fn no_script_overtakes_a_watch() {
+    let mut pair =
+        Pair::new(|config| config.ringmaster.ingress_parallel_scripts = config::ParallelScripts::Yes);
+    pair.send_pipeline(&["WATCH a", "EVAL return(redis.call('INCR',KEYS[1])) 1 b"]);
+    assert_eq!(pair.key_counts(), [":0", ":0"]);
+    assert_eq!(pair.exchange(), "+OK :1");
+}
+
+#[test]
 fn a_transaction_on_one_slot_runs_on_its_owner_and_sees_its_watches() {
     let mut pair = Pair::with_open_gates();
     let mut transaction = |is_disturbed: bool| {
