@@ -153,8 +153,10 @@ fn a_backup_is_whole_while_slots_move_and_saves_follow_each_other() {
             }
         });
         let backups = Vec::from_iter((0..12).map(|number| {
-            let script =
-                "cd $0 && mkdir backup$1 && flock . cp -l --parents [0-9]*/{dump.rdb,nodes.conf} backup$1";
+            // The lock does not keep `nodes.conf` from being replaced, and `cp` fails if that happens under it.
+            let script = "set -e; cd $0; mkdir backup$1; exec 9<.; flock 9
+                cp -l --parents [0-9]*/dump.rdb backup$1
+                for file in [0-9]*/nodes.conf; do cat $file > backup$1/$file; done";
             let saves = pair.process.info("rdb_saves");
             wait_until("there is another save", || pair.process.info("rdb_saves") != saves);
             let is_done =
