@@ -20,6 +20,8 @@ enum Word {
 #[derive(Debug, Default)]
 pub struct Replacements {
     is_set: bool,
+    /// A server that has all keys of the process could run the command itself instead.
+    pub is_repeatable: bool,
     text: Vec<u8>,
     words: Vec<Word>,
     commands: Vec<Range<usize>>,
@@ -66,7 +68,7 @@ impl Replacements {
             buffer.clear();
             buffer.shrink_to(KEEP_BYTES / size_of::<T>());
         }
-        self.is_set = false;
+        (self.is_set, self.is_repeatable) = (false, false);
         clear(&mut self.text);
         clear(&mut self.words);
         clear(&mut self.commands);

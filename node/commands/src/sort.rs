@@ -6,6 +6,7 @@
 //!
 //! Without BY the elements are their own weights. A BY pattern without `*` means that the elements are not sorted.
 
+use std::cell::Cell;
 use std::cmp::Ordering;
 use std::ops::Range;
 
@@ -60,14 +61,18 @@ impl<'a> Pattern<'a> {
     }
 
     /// The value for `element`. `None` if the key does not exist or has another type.
-    fn value(&self, db: &mut Db<'_>, element: &[u8]) -> Option<Vec<u8>> {
+    fn value(&self, db: &mut Db<'_>, element: &[u8], may_differ: &Cell<bool>) -> Option<Vec<u8>> {
         let Pattern::Key { prefix, suffix, field } = *self else {
             return matches!(self, Pattern::Element).then(|| element.to_vec());
         };
         let (key, now_ms) = ([prefix, element, suffix].concat(), db.now_ms);
         let entry = db.find(&key)?;
         match field {
-            Some(field) => entry.get::<Hash>()?.get(field, now_ms).map(|found| found.value.to_vec()),
+            Some(field) => {
+                let hash = entry.get::<Hash>()?;
+                may_differ.set(may_differ.get() || hash.next_expiry().is_some());
+                hash.get(field, now_ms).map(|found| found.value.to_vec())
+            }
             None => entry.string().map(|value| value.to_cow().into_owned()),
         }
     }
@@ -85,6 +90,9 @@ struct Options<'a> {
     store: Option<&'a [u8]>,
     /// Whether the command runs in a script or a transaction.
     is_nested: bool,
+    /// A server with the same keys could get another result: a hash has fields that expire, the order of equal weights has
+    /// mattered, or Redis or Valkey may read a weight or a pattern in another way.
+    may_differ: Cell<bool>,
 }
 
 impl<'a> Options<'a> {
@@ -102,6 +110,7 @@ impl<'a> Options<'a> {
             get: Vec::new(),
             store: None,
             is_nested: ctx.is_some_and(|ctx| !ctx.may_block),
+            may_differ: Cell::new(args[2..].iter().any(|word| word.contains(&0))),
         };
         let mut at = 2;
         while at < args.len() {
@@ -126,7 +135,10 @@ impl<'a> Options<'a> {
                 if pattern.contains(&b'*') && !reads_every_key {
                     return Err(BY_NOT_PERMITTED);
                 }
-                options.by = Some(Pattern::parse(pattern));
+                // One without `*` stays in force.
+                if options.by.is_none_or(|by| matches!(by, Pattern::Key { .. })) {
+                    options.by = Some(Pattern::parse(pattern));
+                }
                 at += 1;
             } else if more >= 1 && args.is(at, "get") {
                 let pattern = args[at + 1];
@@ -152,6 +164,15 @@ impl<'a> Options<'a> {
         let has_star = |by: &Pattern<'_>| matches!(by, Pattern::Key { .. });
         self.by.as_ref().is_some_and(|by| !has_star(by))
             && !(is_set && (self.store.is_some() || self.is_nested))
+    }
+
+    fn number(&self, text: &[u8]) -> Result<Weight, Error> {
+        let is_plain = text.len() <= 30 && text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'.' | b'-'));
+        self.may_differ.set(self.may_differ.get() || !is_plain);
+        // Redis reads a weight as a C string.
+        parse_double(text.split(|byte| *byte == 0).next().unwrap_or(text))
+            .map(Weight::Number)
+            .ok_or(NOT_A_WEIGHT)
     }
 
     /// The range of `len` elements that LIMIT selects, end exclusive.
@@ -195,7 +216,8 @@ fn run(ctx: &mut Ctx<'_>, args: &Args<'_>, may_store: bool) -> CommandResult {
         if options.get.is_empty() {
             values.push(Some(element));
         } else {
-            values.extend(options.get.iter().map(|pattern| pattern.value(&mut ctx.db, &element)));
+            let value = |pattern: &Pattern<'_>| pattern.value(&mut ctx.db, &element, &options.may_differ);
+            values.extend(options.get.iter().map(value));
         }
     }
     match options.store {
@@ -203,6 +225,7 @@ fn run(ctx: &mut Ctx<'_>, args: &Args<'_>, may_store: bool) -> CommandResult {
             let uses_keys = options.by.iter().chain(&options.get).any(|it| matches!(it, Pattern::Key { .. }));
             if store(ctx, key, &values) && uses_keys {
                 propagate_list(ctx, key, &values);
+                ctx.db.effects.propagate.is_repeatable = !options.may_differ.get();
             }
         }
         None => {
@@ -237,8 +260,7 @@ fn store(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) -> bool {
     true
 }
 
-/// Propagates the result of patterns. A repetition could have another: the keys and fields that they read expire, and the
-/// members of a set that have equal weights stay in its internal order.
+/// Propagates the result of patterns. The log of one core may lack the keys that they have read.
 fn propagate_list(ctx: &mut Ctx<'_>, key: &[u8], values: &[Option<Vec<u8>>]) {
     const PER_COMMAND: usize = 64;
     ctx.propagate_as(&[b"DEL", key]);
@@ -258,9 +280,7 @@ fn candidates(value: ValueRef<'_>, options: &Options<'_>) -> Result<Vec<Vec<u8>>
         _ if options.is_unsorted(is_set) => {
             Ok(texts(value, len - end..len - start)?.into_iter().rev().collect())
         }
-        None if !options.is_alpha => {
-            sorted(texts(value, 0..len)?, options, |text| number(text).map(Weight::Number))
-        }
+        None if !options.is_alpha => sorted(texts(value, 0..len)?, options, |text| options.number(text)),
         // A set that is sorted although BY says not to is sorted as text, too.
         _ => sorted(texts(value, 0..len)?, options, |_| Ok(Weight::Own)),
     }
@@ -286,9 +306,9 @@ fn elements(db: &mut Db<'_>, key: &[u8], options: &Options<'_>) -> Result<Vec<Ve
     let Some(entry) = db.find(key) else { return Ok(Vec::new()) };
     let elements = candidates(entry.value(), options)?;
     let Some(by @ Pattern::Key { .. }) = options.by else { return Ok(elements) };
-    sorted(elements, options, |element| match by.value(db, element) {
+    sorted(elements, options, |element| match by.value(db, element, &options.may_differ) {
         value if options.is_alpha => Ok(Weight::Text(value)),
-        value => value.map_or(Ok(0.0), |value| number(&value)).map(Weight::Number),
+        value => value.map_or(Ok(Weight::Number(0.0)), |value| options.number(&value)),
     })
 }
 
@@ -318,7 +338,10 @@ fn sorted(
             (Weight::Number(x), Weight::Number(y)) => {
                 x.partial_cmp(y).unwrap_or(Ordering::Equal).then_with(|| a.1.cmp(&b.1))
             }
-            (Weight::Text(x), Weight::Text(y)) => x.cmp(y),
+            (Weight::Text(x), Weight::Text(y)) => {
+                options.may_differ.set(options.may_differ.get() || x == y && a.1 != b.1);
+                x.cmp(y)
+            }
             _ => a.1.cmp(&b.1),
         };
         if options.is_descending { order.reverse() } else { order }
@@ -329,9 +352,4 @@ fn sorted(
     }
     weighted.sort_by(compare);
     Ok(weighted.into_iter().skip(start).map(|(_, element)| element).collect())
-}
-
-fn number(text: &[u8]) -> Result<f64, Error> {
-    // Redis reads a weight as a C string.
-    parse_double(text.split(|byte| *byte == 0).next().unwrap_or(text)).ok_or(NOT_A_WEIGHT)
 }

@@ -81,4 +81,5 @@ fn a_full_synchronization_has_the_keys_that_a_command_has_read_on_other_cores() 
 #[test]
 fn a_full_synchronization_has_the_keys_that_sort_has_read_by_a_pattern() {
     assert_replica_repeats(1, "SET {#}1 a EX 9999;RPUSH {#}list 1", "SORT {#}list GET {#}* STORE {#}to");
+    assert_replica_repeats(3, "SET #:1 a EX 9999;RPUSH list:# 1", "SORT list:# GET #:* STORE to:#");
 }

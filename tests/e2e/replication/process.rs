@@ -136,6 +136,31 @@ fn a_replica_repeats_and_stores_commands_on_the_keys_of_several_cores() {
 }
 
 #[test]
+fn sort_reaches_a_replica_as_the_command_unless_its_result_could_differ() {
+    let (master, replica) = pair();
+    let mut client = master.client();
+    client.lines((0..600).flat_map(|n| {
+        [format!("SADD ids {n}"), format!("SET name:{n} n{}", n * 7 % 600), format!("HSET row:{n} f {n}")]
+    }));
+    for (sort, is_repeated) in [
+        ("SORT ids BY name:* ALPHA GET row:*->f", true),
+        ("SORT ids BY missing:* GET name:*", true),
+        ("SORT ids BY missing:* ALPHA", false),
+        ("SORT ids BY missing:* ALPHA LIMIT 0 300", false),
+        ("SET weight:7 -1.5;SORT ids BY weight:*", true),
+        ("SET weight:7 0x10;SORT ids BY weight:*", false),
+        ("SORT ids GET \"name\\x00*\"", false),
+        ("HEXPIRE row:7 9999 FIELDS 1 f;SORT ids BY row:*->f", false),
+    ] {
+        let before = client.info_number::<u64>("master_repl_offset");
+        expect(&mut client, &format!("{sort} STORE to;WAIT 1 0"), ":1");
+        let bytes = client.info_number::<u64>("master_repl_offset") - before;
+        assert_eq!(bytes < 1000, is_repeated, "{sort}: {bytes} bytes");
+        assert_eq!(replica.client().line("DEBUG DIGEST"), client.line("DEBUG DIGEST"), "{sort}");
+    }
+}
+
+#[test]
 fn reads_on_a_replica_leave_its_link_alone_and_see_no_expired_key() {
     let (master, replica) = pair();
     let (mut writer, mut reader) = (master.client(), replica.client());
