@@ -52,18 +52,12 @@ impl Replication {
         option: &[u8],
         value: &[u8],
     ) -> CommandResult {
-        let (core, now_ms) = (env.index(), env.steady_ms());
         if !client.is_replica() {
-            let replica = self.stream.replicas.entry_of(client, now_ms);
+            let replica = self.stream.replicas.entry_of(client, env.steady_ms());
             replica.is_own_process |= option == b"capa" && value == env.process().run_id().as_bytes();
             return configure(replica, option, value);
         }
-        self.change(self.scope_of(client.index()), |stream| {
-            stream
-                .replicas
-                .get(core, client.index())
-                .map_or(Ok(()), |replica| configure(replica, option, value))
-        })
+        self.change_replica(client.index(), |replica| configure(replica, option, value)).unwrap_or(Ok(()))
     }
 
     fn prepare_full_sync(&mut self, env: &Env, scope: Scope, client: &Client, can_wait: bool) {
@@ -80,7 +74,7 @@ impl Replication {
         } else if config.repl_diskless_sync && can_wait && config.repl_diskless_sync_delay > 0 {
             routine!("Delay next BGSAVE for diskless SYNC");
         } else {
-            self.full_sync.request_now();
+            self.full_sync.is_requested = true;
         }
     }
 }
@@ -161,18 +155,15 @@ pub(super) fn take_acknowledgement(
     synced: Option<u64>,
     readiness: Readiness,
 ) {
-    let (core_index, index, now_ms) = (core.env.index(), client.index(), core.env.steady_ms());
-    let scope = core.replication.scope_of(index);
-    let has_loaded = core.replication.change(scope, |stream| {
-        let replica = stream.replicas.get(core_index, index)?;
+    let has_loaded = core.replication.change_replica(client.index(), |replica| {
         replica.readiness = readiness;
-        replica.acknowledge(acked, synced, now_ms).then(|| replica.name())
+        replica.acknowledge(acked, synced, core.env.steady_ms()).then(|| replica.name())
     });
-    if let Some(name) = has_loaded {
+    if let Some(name) = has_loaded.flatten() {
         notice!("Synchronization with replica {name} succeeded");
         core.replication.count_good_replicas(&core.env);
     }
-    if scope == Scope::Process {
+    if core.replication.scope_of(client.index()) == Scope::Process {
         core.replication.process.with(|shared| {
             shared.confirm(core.env.bus_now());
             shared

@@ -116,7 +116,7 @@ fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
     }
     let waits = |replica: &&Replica| match replica.stage {
         ReplicaState::Waiting(_) => true,
-        ReplicaState::Receiving(number) => replication.full_sync.needs_keepalive(number),
+        ReplicaState::Receiving => !replication.full_sync.has_sent,
         _ => false,
     };
     replication.read(scope, |stream| {

@@ -13,7 +13,7 @@ use crate::client::held_replies::Source;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::env::Env;
-use crate::replication::full_sync::begin_requested_full_sync;
+use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::ReplicaState;
 use crate::replication::{Replication, Scope, senders};
 
@@ -39,7 +39,9 @@ pub fn push_stream(core: &mut Core) {
     core.publish_journal();
     let was_polling = core.replication.is_polling;
     if was_polling || core.replication.must_serve_replicas(core.pause.is_on()) {
-        begin_requested_full_sync(core);
+        if std::mem::take(&mut core.replication.full_sync.is_requested) {
+            begin_due_full_sync(core, true);
+        }
         queue_replicas(core);
         if !was_polling && core.replication.is_polling {
             core.spawn(async |core| {
@@ -139,12 +141,9 @@ impl Replication {
     /// Notes that a send to the replica at `index` completed. While it receives a snapshot, that shows that it is alive.
     /// Later its acknowledgements do.
     pub fn replica_send_done(&mut self, index: u32, now_ms: u64) {
-        if self.full_sync.is_busy() {
-            let core = self.core;
-            self.change(self.scope_of(index), |stream| {
-                let replica = stream.replicas.get(core, index);
-                let receiver = replica.filter(|replica| matches!(replica.stage, ReplicaState::Receiving(_)));
-                receiver.into_iter().for_each(|replica| replica.note_seen(now_ms));
+        if self.full_sync.is_busy {
+            self.change_replica(index, |it| {
+                (it.stage == ReplicaState::Receiving).then(|| it.note_seen(now_ms))
             });
             self.full_sync.wake();
         }
@@ -160,10 +159,7 @@ impl Replication {
 
     /// Redis and Valkey send empty lines while they load a snapshot, to show that they are alive.
     pub fn note_empty_line(&mut self, index: u32, now_ms: u64) {
-        let core = self.core;
-        self.change(self.scope_of(index), |stream| {
-            stream.replicas.get(core, index).into_iter().for_each(|replica| replica.note_seen(now_ms))
-        });
+        self.change_replica(index, |replica| replica.note_seen(now_ms));
     }
 
     /// The replicas that have this core's writes, as they were last counted.

@@ -10,14 +10,14 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
 use rdb::format::Family;
-use replication::{Framing, MARK_LEN};
+use replication::Framing;
 use runtime::executor;
 use runtime::executor::File;
 use runtime::log::{notice, routine, warning};
@@ -44,83 +44,18 @@ const READ_BYTES: usize = 256 * 1024;
 /// Full synchronizations: one at a time. Replicas that arrive meanwhile share the next one.
 #[derive(Default)]
 pub struct FullSyncs {
-    /// The number of the latest snapshot.
-    last: u64,
-    /// The snapshot being sent.
-    running: Option<RunningFullSync>,
-    /// The next snapshot is to begin without delay.
-    requested: bool,
-}
-
-/// A snapshot being sent to replicas.
-struct RunningFullSync {
-    /// Its number.
-    number: u64,
-    /// Its first bytes were sent. From now on no keep-alive newline may be sent, as it would end up inside the
-    /// snapshot.
-    started: bool,
-    /// Wakes the sending task when a replica has taken bytes or disconnected.
+    pub(super) is_busy: bool,
+    /// Bytes were sent, so a keep-alive newline would end up inside the snapshot.
+    pub(super) has_sent: bool,
+    /// The next snapshot begins as soon as the current requests have run, and all clients are in their table again.
+    pub(super) is_requested: bool,
     waker: Option<Waker>,
 }
 
 impl FullSyncs {
-    /// Begins to send the next snapshot. Returns its number.
-    pub fn begin(&mut self) -> u64 {
-        self.last += 1;
-        self.running = Some(RunningFullSync { number: self.last, started: false, waker: None });
-        self.last
-    }
-
-    /// Notes that bytes of the snapshot are sent now.
-    pub fn note_started(&mut self) {
-        if let Some(running) = &mut self.running {
-            running.started = true;
-        }
-    }
-
-    /// Lets the sending task wait until [`FullSyncs::wake`].
-    pub fn wait(&mut self, waker: &Waker) {
-        if let Some(running) = &mut self.running {
-            running.waker = Some(waker.clone());
-        }
-    }
-
-    /// Ends the snapshot being sent.
-    pub fn end(&mut self) {
-        self.running = None;
-    }
-
     /// Wakes the sending task: a replica has taken bytes or disconnected.
     pub fn wake(&mut self) {
-        if let Some(waker) = self.running.as_mut().and_then(|running| running.waker.take()) {
-            waker.wake();
-        }
-    }
-
-    /// Whether replicas that receive this snapshot still need keep-alive newlines.
-    pub fn needs_keepalive(&self, number: u64) -> bool {
-        self.running.as_ref().is_some_and(|running| running.number == number && !running.started)
-    }
-
-    /// Asks for a snapshot without delay. It begins once the current requests have run, when all clients are in the
-    /// client table again.
-    pub fn request_now(&mut self) {
-        self.requested = true;
-    }
-
-    /// Whether a snapshot without delay was asked for.
-    pub fn is_requested(&self) -> bool {
-        self.requested
-    }
-
-    /// Whether a snapshot without delay was asked for since the last call.
-    pub fn take_request(&mut self) -> bool {
-        std::mem::take(&mut self.requested)
-    }
-
-    /// Whether a snapshot is being sent.
-    pub fn is_busy(&self) -> bool {
-        self.running.is_some()
+        self.waker.take().into_iter().for_each(Waker::wake);
     }
 }
 
@@ -154,7 +89,6 @@ impl Producer {
 #[derive(Clone, Copy)]
 struct Transfer {
     scope: Scope,
-    number: u64,
     /// It goes directly to the sockets, and not through a file.
     to_sockets: bool,
 }
@@ -175,18 +109,11 @@ impl From<io::Error> for SendError {
     }
 }
 
-/// Begins a snapshot at once if that was asked for.
-pub(super) fn begin_requested_full_sync(core: &mut Core) {
-    if core.replication.full_sync.take_request() {
-        begin_due_full_sync(core, true);
-    }
-}
-
 /// Begins a snapshot if replicas wait for one and the delay is over, or without delay if `at_once`.
 pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
     let Core { env, data, scripting, replication, .. } = core;
     // The writes of a suspended script would be in the snapshot, and again in the stream behind it.
-    if replication.full_sync.is_busy() || scripting.is_busy() || data.may_get_slots_back() {
+    if replication.full_sync.is_busy || scripting.is_busy() || data.may_get_slots_back() {
         return;
     }
     let due = |scope: &Scope| {
@@ -196,7 +123,7 @@ pub(super) fn begin_due_full_sync(core: &mut Core, at_once: bool) {
     let Some(group) = replication.scopes().iter().find_map(due) else { return };
     if group.scope == Scope::Core {
         let snapshot = begin_replica_snapshot(core, &group);
-        return start_transfer(core, group, Producer::Core(snapshot));
+        return start_full_sync(core, group, Producer::Core(snapshot));
     }
     // Otherwise the cron tries again.
     if core.await_tagged_scripts().is_ok() && core.begin_cross_core().is_ok() {
@@ -218,12 +145,7 @@ fn begin_joined_snapshot(core: &mut Core, group: Group) {
     aux.push(("aof-base", b"0".to_vec()));
     core.on_cores(&core.all_cores(), |core| core.update_recording());
     let snapshot = JoinedSnapshot::begin(core, group.family, group.filter, aux);
-    start_transfer(core, group, Producer::Process(snapshot));
-}
-
-fn start_transfer(core: &mut Core, group: Group, producer: Producer) {
-    let transfer = start_full_sync(core, group);
-    core.spawn(move |core| send_snapshot(core, transfer, producer));
+    start_full_sync(core, group, Producer::Process(snapshot));
 }
 
 /// Replicas that share a snapshot.
@@ -291,7 +213,7 @@ fn family_of(replica: &Replica, file_family: Family) -> Family {
 
 impl Replication {
     fn receivers_of(&self, env: &Env, transfer: Transfer) -> Vec<u32> {
-        let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving(transfer.number);
+        let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving;
         self.read(transfer.scope, |stream| {
             stream.replicas.of_core(env.index()).filter(of_this).map(|replica| replica.index).collect()
         })
@@ -308,8 +230,7 @@ impl Replication {
         self.change(transfer.scope, |stream| {
             let replica = stream.replicas.get(env.index(), index);
             // Another core may have dropped it just now.
-            let replica =
-                replica.filter(|replica| replica.stage == ReplicaState::Receiving(transfer.number))?;
+            let replica = replica.filter(|replica| replica.stage == ReplicaState::Receiving)?;
             replica.stage = next(replica);
             replica.note_seen(env.steady_ms());
             Some(replica.clone())
@@ -317,12 +238,12 @@ impl Replication {
     }
 }
 
-/// Tells the replicas of `group` the position of the snapshot that has just begun.
-fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
+/// Tells the replicas of `group` the position of the snapshot that has just begun, and begins to send it.
+fn start_full_sync(core: &mut Core, group: Group, producer: Producer) {
     let Group { scope, receivers, to_sockets, .. } = group;
     let target = if to_sockets { "replicas sockets" } else { "disk" };
     routine!("Starting BGSAVE for SYNC with target: {target} using: normal sync");
-    let number = core.replication.full_sync.begin();
+    (core.replication.full_sync.is_busy, core.replication.full_sync.has_sent) = (true, false);
     core.replication.change(scope, |stream| {
         let (id, offset) = (stream.history.id, stream.offset());
         // A replica that loads the snapshot has not selected a database yet.
@@ -332,7 +253,7 @@ fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
             let Some(replica) = replica.filter(|replica| replica.stage != ReplicaState::Dropped) else {
                 continue;
             };
-            (replica.stage, replica.cursor) = (ReplicaState::Receiving(number), offset);
+            (replica.stage, replica.cursor) = (ReplicaState::Receiving, offset);
             replica.note_seen(core.env.steady_ms());
             if replica.acknowledges {
                 write_to_replica(
@@ -347,7 +268,7 @@ fn start_full_sync(core: &mut Core, group: Group) -> Transfer {
         core.replication.repeat_waiting_set_slots();
         core.replication.repeat_move_notes(&core.cluster);
     }
-    Transfer { scope, number, to_sockets }
+    core.spawn(move |core| send_snapshot(core, Transfer { scope, to_sockets }, producer));
 }
 
 fn begin_replica_snapshot(core: &mut Core, group: &Group) -> SnapshotId {
@@ -376,13 +297,9 @@ fn begin_replica_snapshot(core: &mut Core, group: &Group) -> SnapshotId {
     )
 }
 
-fn temporary_file(core: &Core, transfer: Transfer) -> PathBuf {
-    temporary_path(&core.env, &core.cluster, "temp-repl", transfer.number, "rdb")
-}
-
 /// Appends the next bytes of the snapshot to the output of all receivers.
 fn send_snapshot_bytes(core: &mut Core, transfer: Transfer, bytes: &Bytes) {
-    core.replication.full_sync.note_started();
+    core.replication.full_sync.has_sent = true;
     for index in core.replication.receivers_of(&core.env, transfer) {
         if let Some(client) = core.clients.get_mut(index) {
             client.reply_mut().shared(bytes.clone());
@@ -403,7 +320,7 @@ fn end_full_sync(core: &mut Core, transfer: Transfer, producer: Producer, outcom
     if let Producer::Core(snapshot) = producer {
         storage::end_snapshot(core, snapshot);
     }
-    core.replication.full_sync.end();
+    core.replication.full_sync.is_busy = false;
     match outcome {
         Ok(()) => core
             .replication
@@ -452,11 +369,6 @@ fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
     core.clients.queue_flush(index);
 }
 
-fn random_mark() -> [u8; MARK_LEN] {
-    let id = random_id();
-    std::array::from_fn(|i| id.as_str().as_bytes()[i])
-}
-
 /// Waits until all receivers have room; an error if none is left.
 async fn wait_for_room(core: &RefCell<Core>, transfer: Transfer) -> Result<(), SendError> {
     poll_fn(|context| {
@@ -466,7 +378,7 @@ async fn wait_for_room(core: &RefCell<Core>, transfer: Transfer) -> Result<(), S
             Some(true) => Poll::Ready(Ok(())),
             Some(false) => {
                 probe::mark(Mark::FullSyncWaitsForReplica);
-                core.replication.full_sync.wait(context.waker());
+                core.replication.full_sync.waker = Some(context.waker().clone());
                 Poll::Pending
             }
         }
@@ -478,7 +390,7 @@ async fn send_snapshot(core: Rc<RefCell<Core>>, transfer: Transfer, mut producer
     let outcome = if transfer.to_sockets {
         send_from_keys(&core, transfer, &mut producer).await
     } else {
-        let path = temporary_file(&core.borrow_mut(), transfer);
+        let path = temporary_path(&core.borrow().env, &core.borrow().cluster, "temp-repl", 0, "rdb");
         let sent = send_from_file(&core, transfer, &mut producer, &path).await;
         // The file may not exist.
         let _ = executor::remove(&path).await;
@@ -496,7 +408,7 @@ async fn send_from_keys(
     producer: &mut Producer,
 ) -> Result<(), SendError> {
     let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), transfer, &bytes.into());
-    let mark = random_mark();
+    let mark = random_id().bytes();
     send(Framing::Marker(mark).header());
     loop {
         wait_for_room(core, transfer).await?;

@@ -77,7 +77,7 @@ use crate::process::random_u64;
 use crate::replication::apply::Inbound;
 use crate::replication::full_sync::FullSyncs;
 use crate::replication::process::ProcessReplication;
-use crate::replication::replicas::Replicas;
+use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::synchronous::Synchronous;
 use crate::replication::synchronous::process::Unconfirmed;
 use crate::replication::upstream::Upstream;
@@ -212,6 +212,12 @@ impl Replication {
         }
     }
 
+    /// Changes the replica with this client index, if there is one.
+    fn change_replica<R>(&mut self, index: u32, change: impl FnOnce(&mut Replica) -> R) -> Option<R> {
+        let core = self.core;
+        self.change(self.scope_of(index), |stream| stream.replicas.get(core, index).map(change))
+    }
+
     /// The clients that wait for replicas.
     pub fn waits(&self) -> &Waits {
         &self.waits
@@ -224,6 +230,6 @@ impl Replication {
 
     /// Whether a full synchronization is in progress.
     pub fn is_sending_snapshot(&self) -> bool {
-        self.full_sync.is_busy()
+        self.full_sync.is_busy
     }
 }

@@ -46,8 +46,8 @@ pub enum ReplicaState {
     Handshake,
     /// It waits for a full synchronization to begin, since this time (steady ms).
     Waiting(u64),
-    /// It receives the snapshot with this number.
-    Receiving(u64),
+    /// It receives the snapshot that its core is sending.
+    Receiving,
     /// It got the whole snapshot and is loading it. The stream starts at its first REPLCONF ACK.
     Loading,
     /// It got the whole snapshot and wanted nothing else.
@@ -151,7 +151,7 @@ impl Replica {
         match self.stage {
             ReplicaState::Handshake | ReplicaState::Dropped => "",
             ReplicaState::Waiting(_) => "wait_bgsave",
-            ReplicaState::Receiving(_) => "send_bulk",
+            ReplicaState::Receiving => "send_bulk",
             ReplicaState::SnapshotSent => "rdb_transmitted",
             ReplicaState::Loading | ReplicaState::Online => "online",
         }
@@ -193,7 +193,7 @@ impl Replica {
     pub fn is_dead(&self, now_ms: u64, timeout_ms: u64) -> bool {
         let listens = match self.stage {
             ReplicaState::Online => self.acknowledges,
-            ReplicaState::Receiving(_) => true,
+            ReplicaState::Receiving => true,
             _ => false,
         };
         listens && now_ms.saturating_sub(self.last_seen_ms) > timeout_ms
@@ -216,7 +216,7 @@ impl Replica {
 
     /// Whether it reads the backlog at its cursor, now or after its snapshot.
     pub fn reads_backlog(&self) -> bool {
-        self.is_online() || matches!(self.stage, ReplicaState::Receiving(_))
+        self.is_online() || self.stage == ReplicaState::Receiving
     }
 
     /// The address at which it accepts clients.

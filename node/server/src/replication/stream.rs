@@ -307,7 +307,7 @@ impl Replication {
             || self.has_process_news
             || self.serves_process
             || self.ack_requested && !is_paused
-            || self.full_sync.is_requested()
+            || self.full_sync.is_requested
     }
 
     /// The memory of the backlogs in bytes. That of the process counts on all cores in equal parts, like all shared memory.
