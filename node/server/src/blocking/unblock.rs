@@ -34,7 +34,7 @@ pub fn unblock(core: &mut Core, session: SessionId, with_error: bool) {
     if session.core != core.env.index() || !core.postponed.is_due() {
         core.postponed.unblock(session, with_error);
     }
-    if !end_wait_for_replicas(core, session, error.as_ref()) && core.blocked.can_unblock(session) {
+    if !replication::end_wait(core, session, error.as_ref()) && core.blocked.can_unblock(session) {
         cancel_blocked(core, session, error.as_ref());
     }
 }
@@ -161,13 +161,5 @@ impl Core {
             }
             None => resume_client(&mut self.clients, context.session, reply, counts, offset),
         }
-    }
-}
-
-/// Ends the wait of a client for replicas, with `error` or as on timeout. Returns whether there was one.
-fn end_wait_for_replicas(core: &mut Core, session: SessionId, error: Option<&Error>) -> bool {
-    match error {
-        Some(error) => replication::refuse_wait(core, session, error.clone()),
-        None => replication::answer_wait(core, session),
     }
 }

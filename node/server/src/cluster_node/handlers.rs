@@ -245,20 +245,10 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
     };
     let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
     let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
-    let wait = Wait {
-        session,
-        reply_seq: None,
-        offset: core.replication.offset(),
-        process_offset: None,
-        replicas,
-        deadline_ms: Some(core.env.steady_ms().saturating_add(timeout_ms)),
-        kind: WaitKind::SetSlot {
-            words: words.iter().map(|word| (*word).to_owned()).collect(),
-            is_party,
-            position,
-        },
-    };
-    core.replication.begin_wait(wait);
+    let words = words.iter().map(|word| (*word).to_owned()).collect();
+    let kind = WaitKind::SetSlot { words, is_party, position };
+    let wait = Wait::of_move(&core.env, session, core.replication.offset(), timeout_ms, kind);
+    core.replication.begin_wait(Wait { replicas, ..wait });
     Ok(true)
 }
 

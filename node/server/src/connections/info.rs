@@ -60,7 +60,7 @@ pub fn add_watching(totals: &ClientTotals, fields: &mut Fields) {
 /// The limit, the largest buffers and the number of clients that wait.
 pub fn add_usage(core: &Core, totals: &ClientTotals, fields: &mut Fields) {
     let waiting = core.blocked.len()
-        + core.replication.waits().count_whole()
+        + core.replication.waits().iter().filter(|wait| wait.reply_seq.is_none()).count()
         + core.shutdown.waiters()
         + core.postponed.sessions();
     fields.sum("maxclients", core.env.config().limits.maxclients);

@@ -40,7 +40,7 @@ impl Core {
     pub fn forget_session(&mut self, session: SessionId) {
         self.watch.forget(session);
         remove_blocked(self, session);
-        self.replication.forget_wait(session);
+        self.replication.take_wait(session);
         self.shutdown.forget(session);
         self.update_event_recording();
     }

@@ -266,7 +266,7 @@ impl Core {
             self.mesh.send_to_all_in_order(|| Message::Unblock { session, with_error: false });
         }
         // SETSLOT is not interrupted: its wait ends by itself.
-        if (is_blocked || is_elsewhere) && !self.replication.waits().sets_slot(session) {
+        if (is_blocked || is_elsewhere) && !self.replication.sets_slot(session) {
             blocking::unblock(self, session, false);
         }
         is_blocked && self.clients.get(index).is_some_and(|client| !client.is_blocked())

@@ -228,9 +228,7 @@ fn wait_for(
         call.client.reply_mut().null();
         return Ok(());
     }
-    let may_block = !core.propagation.in_batch() && !core.coordinator.in_transaction();
-    core.publish_journal();
-    wait_for_replicas(core, call, replicas, kind, timeout_ms, may_block);
+    wait_for_replicas(core, call, replicas, kind, timeout_ms);
     Ok(())
 }
 

@@ -69,7 +69,7 @@ pub use synchronous::{
 };
 pub use upstream::{Link, MasterReport};
 pub use waits::{
-    NOT_SYNCED, SYNC_PATIENCE, Wait, WaitKind, answer_wait, answer_waits, can_wait_alone, refuse_wait,
+    NOT_SYNCED, SYNC_PATIENCE, Wait, WaitKind, answer_waits, can_wait_alone, end_all_waits, end_wait,
 };
 
 use crate::process::env::Env;
@@ -81,7 +81,6 @@ use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::synchronous::Synchronous;
 use crate::replication::synchronous::process::Unconfirmed;
 use crate::replication::upstream::Upstream;
-use crate::replication::waits::Waits;
 
 /// Whose keys a stream has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,7 +121,7 @@ pub struct Replication {
     /// Bytes from the master that are not applied yet.
     inbound: Inbound,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
-    waits: Waits,
+    waits: Vec<Wait>,
     /// Set while this master replicates synchronously.
     synchronous: Option<Box<Synchronous>>,
     /// The same in a group.
@@ -169,7 +168,7 @@ impl Replication {
             full_sync: FullSyncs::default(),
             upstream: None,
             inbound: Inbound::default(),
-            waits: Waits::default(),
+            waits: Vec::new(),
             synchronous: None,
             unconfirmed: Unconfirmed::default(),
             has_new_writes: false,
@@ -216,11 +215,6 @@ impl Replication {
     fn change_replica<R>(&mut self, index: u32, change: impl FnOnce(&mut Replica) -> R) -> Option<R> {
         let core = self.core;
         self.change(self.scope_of(index), |stream| stream.replicas.get(core, index).map(change))
-    }
-
-    /// The clients that wait for replicas.
-    pub fn waits(&self) -> &Waits {
-        &self.waits
     }
 
     /// Whether this node follows a master.

@@ -13,7 +13,7 @@ use crate::replication::Replication;
 use crate::replication::core_link::reconnect;
 use crate::replication::process::Source;
 use crate::replication::upstream::{Lineage, Upstream};
-use crate::replication::waits::answer_all_waits;
+use crate::replication::waits::end_all_waits;
 use crate::route::READ_ONLY;
 
 /// Too few replicas for `min-replicas-to-write`, or for a SETSLOT that replicas must apply first.
@@ -27,7 +27,7 @@ const MASTER_DOWN: Error =
 pub fn follow(core: &mut Core, ip: String, port: u16, foreign: bool) {
     if !core.replication.is_replica() {
         // Clients that are blocked on keys are redirected by `cluster_changed`.
-        answer_all_waits(core);
+        end_all_waits(core, None);
         core.replication.break_process_history();
         if core.replication.offset() > 0 && !core.loading.is_loading() {
             core.replication.process.demotions().note(Some(core.env.index()), core.env.bus_now());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::probe::{self, Mark};
 use cluster::Cluster;
-use commands::{Args, Error, Origin};
+use commands::{Args, CommandResult, Error, Origin};
 use resp::{Reply, Segment};
 
 use crate::client::call::Call;
@@ -75,6 +75,12 @@ pub struct Wait {
 }
 
 impl Wait {
+    /// The step of a slot move that waits for this `offset`.
+    pub fn of_move(env: &Env, session: SessionId, offset: u64, timeout_ms: u64, kind: WaitKind) -> Wait {
+        let deadline_ms = Some(env.steady_ms().saturating_add(timeout_ms));
+        Wait { session, reply_seq: None, offset, process_offset: None, replicas: 0, deadline_ms, kind }
+    }
+
     /// Whether the cron must look at it often. Acknowledgments and fsyncs end WAIT and WAITAOF without it.
     pub fn is_urgent(&self, now_ms: u64) -> bool {
         !matches!(self.kind, WaitKind::Acked | WaitKind::Synced { .. })
@@ -122,69 +128,38 @@ impl WaitProgress {
     }
 }
 
-/// All waits, oldest first.
-#[derive(Default)]
-pub struct Waits(Vec<Wait>);
-
-impl Waits {
-    /// Whether there are no waits.
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// The number of waits that are not parts of one on all cores.
-    pub fn count_whole(&self) -> usize {
-        self.iter().filter(|wait| wait.reply_seq.is_none()).count()
-    }
-
-    /// Adds a wait.
-    pub fn add(&mut self, wait: Wait) {
-        self.0.push(wait);
-    }
-
-    /// Removes the wait of `session` and returns it.
-    pub fn remove(&mut self, session: SessionId) -> Option<Wait> {
-        let at = self.0.iter().position(|wait| wait.session == session)?;
-        Some(self.0.remove(at))
-    }
-
-    /// Whether `session` waits.
-    pub fn holds(&self, session: SessionId) -> bool {
-        self.iter().any(|wait| wait.session == session)
+impl Replication {
+    /// The clients that wait for replicas, oldest first.
+    pub fn waits(&self) -> &[Wait] {
+        &self.waits
     }
 
     /// Whether `session` waits in a SETSLOT, or in the question before it.
     pub fn sets_slot(&self, session: SessionId) -> bool {
         let is_step =
             |wait: &Wait| matches!(wait.kind, WaitKind::SetSlot { .. } | WaitKind::EmptySlot { .. });
-        self.iter().any(|wait| wait.session == session && is_step(wait))
+        self.waits.iter().any(|wait| wait.session == session && is_step(wait))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Wait> {
-        self.0.iter()
-    }
-}
-
-impl Replication {
-    /// Drops the wait of a client that has disconnected.
-    pub fn forget_wait(&mut self, session: SessionId) {
-        self.waits.remove(session);
+    /// Removes the wait of `session` without a reply.
+    pub fn take_wait(&mut self, session: SessionId) -> Option<Wait> {
+        self.waits.extract_if(.., |wait| wait.session == session).next()
     }
 
     /// Begins a wait and asks the replicas for their offsets.
     pub fn begin_wait(&mut self, wait: Wait) {
-        self.waits.add(wait);
+        self.waits.push(wait);
         self.ask_for_acks();
     }
 
     /// Adds each SETSLOT that still waits to the stream again. A snapshot that begins now does not have its effect yet.
     pub(super) fn repeat_waiting_set_slots(&mut self) {
         let mut commands = Vec::new();
-        for wait in self.waits.iter() {
+        for wait in &self.waits {
             if let WaitKind::SetSlot { words, .. } = &wait.kind {
                 let words: Vec<&str> =
                     iter::once("CLUSTER").chain(words.iter().map(String::as_str)).collect();
-                resp::write_command(&mut commands, words.iter().map(|word| word.as_bytes()));
+                resp::write_command(&mut commands, words.iter());
             }
         }
         if !commands.is_empty() {
@@ -275,8 +250,9 @@ pub(super) fn wait_for_replicas(
     replicas: usize,
     kind: WaitKind,
     timeout_ms: u64,
-    may_block: bool,
 ) {
+    let may_block = !core.propagation.in_batch() && !core.coordinator.in_transaction();
+    core.publish_journal();
     let own = (call.client.session(), None);
     let (session, reply_seq) = call.part.map_or(own, |(session, reply_seq)| (session, Some(reply_seq)));
     // A write of an ingress client may have come to this core through any other, or with its slot, so it waits for
@@ -307,54 +283,46 @@ pub fn answer_waits(core: &mut Core) {
     }
     for session in core.replication.finished_waits(&core.env, &core.cluster, &core.aof) {
         // A script or a transaction that has begun would be refused halfway.
-        if !is_in_request(core) || !core.replication.waits.sets_slot(session) {
-            answer_wait(core, session);
+        if !is_in_request(core) || !core.replication.sets_slot(session) {
+            end_wait(core, session, None);
         } else {
             probe::mark(Mark::ScriptDelaysSetSlot);
         }
     }
 }
 
-/// Ends all waits with their present results, because their offsets mean nothing in the stream of a new master.
-pub(super) fn answer_all_waits(core: &mut Core) {
+/// Ends all waits, because their offsets mean nothing in the stream of a new master.
+pub fn end_all_waits(core: &mut Core, refusal: Option<&Error>) {
     let waiting: Vec<_> = core.replication.waits.iter().map(|wait| wait.session).collect();
-    waiting.into_iter().for_each(|session| _ = answer_wait(core, session));
+    waiting.into_iter().for_each(|session| _ = end_wait(core, session, refusal));
 }
 
-/// Ends the wait of `session` with its present result. Returns whether there was one.
-pub fn answer_wait(core: &mut Core, session: SessionId) -> bool {
-    let Some(wait) = core.replication.waits.remove(session) else { return false };
-    let progress = core.replication.progress(&core.env, &core.cluster, &wait, &core.aof, &OnceCell::new());
-    let answer = match &wait.kind {
-        _ if wait.is_hopeless(&core.env) => Err(WAITAOF_WITHOUT_LOG),
-        WaitKind::Acked | WaitKind::Synced { .. } => Ok(()),
-        _ if wait.awaits_fsync(&core.aof) => Err(NOT_SYNCED),
-        _ if !progress.satisfies(&wait) => Err(NO_REPLICAS),
-        WaitKind::SetSlot { words, .. } => finish_set_slot(core, words, session),
-        WaitKind::EmptySlot { .. } | WaitKind::MovedKeys => Ok(()),
-    };
-    end_wait(core, &wait, answer.map(|()| progress));
+/// Ends the wait of `session` with a `refusal`, or with its present result. Returns whether there was one.
+pub fn end_wait(core: &mut Core, session: SessionId, refusal: Option<&Error>) -> bool {
+    let Some(wait) = core.replication.take_wait(session) else { return false };
+    let mut reply = Reply::default();
+    if let Err(error) = refusal.cloned().map_or_else(|| write_result(core, &wait, &mut reply), Err) {
+        core.telemetry.reply_error(&mut reply, &error);
+    }
+    match wait.reply_seq {
+        Some(reply_seq) => ingress::answer(core, session, reply_seq, &reply),
+        None => core.clients.resume_waiter(session, |output| output.append(&reply)),
+    }
     true
 }
 
-/// Ends the wait of `session` with an error. Returns whether there was one.
-pub fn refuse_wait(core: &mut Core, session: SessionId, error: Error) -> bool {
-    let wait = core.replication.waits.remove(session);
-    wait.map(|wait| end_wait(core, &wait, Err(error))).is_some()
-}
-
-fn end_wait(core: &mut Core, wait: &Wait, answer: Result<WaitProgress, Error>) {
-    let mut reply = Reply::default();
-    match (answer, &wait.kind) {
-        (Err(error), _) => core.telemetry.reply_error(&mut reply, &error),
-        (Ok(_), WaitKind::SetSlot { .. } | WaitKind::MovedKeys) => reply.ok(),
-        (Ok(_), WaitKind::EmptySlot { reply: bytes, .. }) => reply.raw(bytes),
-        (Ok(progress), kind) => progress.write(kind, &mut reply),
+fn write_result(core: &mut Core, wait: &Wait, reply: &mut Reply) -> CommandResult {
+    let progress = core.replication.progress(&core.env, &core.cluster, wait, &core.aof, &OnceCell::new());
+    match &wait.kind {
+        _ if wait.is_hopeless(&core.env) => return Err(WAITAOF_WITHOUT_LOG),
+        WaitKind::Acked | WaitKind::Synced { .. } => progress.write(&wait.kind, reply),
+        _ if wait.awaits_fsync(&core.aof) => return Err(NOT_SYNCED),
+        _ if !progress.satisfies(wait) => return Err(NO_REPLICAS),
+        WaitKind::SetSlot { words, .. } => finish_set_slot(core, words, wait.session).map(|()| reply.ok())?,
+        WaitKind::EmptySlot { reply: bytes, .. } => reply.raw(bytes),
+        WaitKind::MovedKeys => reply.ok(),
     }
-    match wait.reply_seq {
-        Some(reply_seq) => ingress::answer(core, wait.session, reply_seq, &reply),
-        None => core.clients.resume_waiter(wait.session, |output| output.append(&reply)),
-    }
+    Ok(())
 }
 
 /// Whether a script or a cross-core transaction is between two of its commands.

@@ -153,6 +153,9 @@ pub fn unblock(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 fn unblockable(core: &Core, id: i64) -> Option<SessionId> {
     let client = core.clients.iter().find(|client| client.id() as i64 == id)?;
     let session = client.session();
-    let may_end = || core.replication.waits().holds(session) || core.blocked.can_unblock(session);
+    let may_end = || {
+        core.replication.waits().iter().any(|wait| wait.session == session)
+            || core.blocked.can_unblock(session)
+    };
     (client.is_blocked() && may_end() || client.awaits_sibling()).then_some(session)
 }

@@ -156,8 +156,7 @@ pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core)
 fn adopt_role(core: &mut Core, is_imported: bool) {
     if is_imported {
         blocking::end_all_waits(core, &DEMOTED);
-        let waiting: Vec<_> = core.replication.waits().iter().map(|wait| wait.session).collect();
-        waiting.into_iter().for_each(|session| _ = replication::refuse_wait(core, session, DEMOTED));
+        replication::end_all_waits(core, Some(&DEMOTED));
     }
     core.close_gate();
     core.data.set_imported(is_imported);

@@ -227,16 +227,9 @@ fn await_replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     if !call.may_block {
         return Err(error::SYNTAX);
     }
-    let wait = Wait {
-        session: call.client.session(),
-        reply_seq: None,
-        offset: core.replication.offset(),
-        process_offset: None,
-        replicas: 0,
-        deadline_ms: Some(core.env.steady_ms().saturating_add(timeout_ms)),
-        kind: WaitKind::MovedKeys,
-    };
-    core.migration.migrate.senders.end(call.client.session());
+    let (session, offset) = (call.client.session(), core.replication.offset());
+    let wait = Wait::of_move(&core.env, session, offset, timeout_ms, WaitKind::MovedKeys);
+    core.migration.migrate.senders.end(session);
     core.aof.hurry();
     if core.replication.has_reached(&core.env, &core.cluster, &core.aof, &wait) {
         call.client.reply_mut().ok();

@@ -57,15 +57,9 @@ pub fn await_emptied(core: &mut Core, call: &mut Call<'_>, slot: Slot, reply: &'
         return false;
     }
     let Some(Emptied { position, offset, .. }) = note_if_emptied(core, slot) else { return false };
-    let wait = Wait {
-        session: call.client.session(),
-        reply_seq: None,
-        offset,
-        process_offset: None,
-        replicas: 0,
-        deadline_ms: Some(core.env.steady_ms() + SYNC_PATIENCE.as_millis() as u64),
-        kind: WaitKind::EmptySlot { position, reply },
-    };
+    let kind = WaitKind::EmptySlot { position, reply };
+    let wait =
+        Wait::of_move(&core.env, call.client.session(), offset, SYNC_PATIENCE.as_millis() as u64, kind);
     if core.replication.has_reached(&core.env, &core.cluster, &core.aof, &wait) {
         return false;
     }
