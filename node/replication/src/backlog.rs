@@ -47,25 +47,6 @@ struct Block {
     bytes: Bytes,
 }
 
-/// A part of the stream to send.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Chunk<'a> {
-    /// Immutable bytes, which can be sent without copying.
-    Shared(Bytes),
-    /// Bytes of a borrowed block or of the one that still grows, which must be copied.
-    Passing(&'a [u8]),
-}
-
-impl Chunk<'_> {
-    /// The bytes.
-    pub fn bytes(&self) -> &[u8] {
-        match self {
-            Chunk::Shared(bytes) => bytes,
-            Chunk::Passing(bytes) => bytes,
-        }
-    }
-}
-
 impl Backlog {
     /// Creates an empty backlog for a stream of which `offset` bytes have passed already.
     pub fn new(offset: u64) -> Backlog {
@@ -97,28 +78,23 @@ impl Backlog {
         (self.start()..=self.end()).contains(&offset)
     }
 
-    /// Appends `parts` to the stream, in order.
-    pub fn append(&mut self, parts: &[&[u8]]) {
-        let mut left: usize = parts.iter().map(|part| part.len()).sum();
-        for mut part in parts.iter().copied() {
-            while !part.is_empty() {
-                if self.tail.len() == self.tail.capacity() {
-                    self.freeze();
-                    self.tail.reserve_exact(left.clamp(BLOCK_BYTES, MAX_BLOCK_BYTES));
-                }
-                let room = self.tail.capacity() - self.tail.len();
-                let (now, later) = part.split_at(part.len().min(room));
-                self.tail.extend_from_slice(now);
-                left -= now.len();
-                part = later;
+    /// Appends `bytes` to the stream.
+    pub fn append(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            if self.tail.len() == self.tail.capacity() {
+                self.freeze();
+                self.tail.reserve_exact(bytes.len().clamp(BLOCK_BYTES, MAX_BLOCK_BYTES));
             }
+            let (now, later) = bytes.split_at(bytes.len().min(self.tail.capacity() - self.tail.len()));
+            self.tail.extend_from_slice(now);
+            bytes = later;
         }
     }
 
     /// Appends `value`, without a copy if it is large.
     pub fn append_shared(&mut self, value: &Bytes) {
         if value.len() < BORROWED_MIN {
-            return self.append(&[value]);
+            return self.append(value);
         }
         self.freeze();
         for (number, part) in value.chunks(MAX_BLOCK_BYTES).enumerate() {
@@ -160,41 +136,28 @@ impl Backlog {
     }
 
     /// Frees blocks that have at least `size` bytes after them, except those that a reader at `needed` or later still
-    /// has to read. Returns whether any block was freed.
-    pub fn trim(&mut self, size: usize, needed: u64) -> bool {
+    /// has to read.
+    pub fn trim(&mut self, size: usize, needed: u64) {
         let keep_from = self.end().saturating_sub(size as u64).min(needed);
-        let before = self.blocks.len();
         while self.blocks.front().is_some_and(|block| block.start + block.bytes.len() as u64 <= keep_from) {
             if self.borrowed.front().is_some_and(|(start, _)| *start == self.start()) {
                 self.borrowed.pop_front();
             }
             self.blocks.pop_front();
         }
-        self.blocks.len() < before
     }
 
-    /// The data from `offset` on, rounded up from `max` bytes to the end of a block. The caller must have checked
-    /// [`Backlog::holds`].
-    pub fn read(&self, offset: u64, max: usize) -> impl Iterator<Item = Chunk<'_>> {
+    /// The data from `offset` on, rounded up from `max` bytes to the end of a block. Each part comes with its block if a send
+    /// may share that. The caller must have checked [`Backlog::holds`].
+    pub fn read(&self, offset: u64, max: usize) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
         let first = self.blocks.partition_point(|block| block.start + block.bytes.len() as u64 <= offset);
-        let limit = offset.saturating_add(max as u64);
-        let skip = move |start: u64| offset.saturating_sub(start) as usize;
-        let frozen = self.blocks.range(first..).take_while(move |block| block.start < limit);
-        let frozen = frozen.map(move |block| match self.borrowed.front() {
-            Some((start, _)) if *start <= block.start => Chunk::Passing(&block.bytes[skip(block.start)..]),
-            _ => Chunk::Shared(block.bytes.slice(skip(block.start)..)),
-        });
-        let grows = self.tail_start < limit && skip(self.tail_start) < self.tail.len();
-        let growing = grows.then(|| Chunk::Passing(&self.tail[skip(self.tail_start)..]));
-        frozen.chain(growing)
-    }
-
-    /// All data from `offset` on, for a reader that must not share memory with the backlog.
-    pub fn slices(&self, offset: u64) -> impl Iterator<Item = &[u8]> {
-        let first = self.blocks.partition_point(|block| block.start + block.bytes.len() as u64 <= offset);
-        let blocks = self.blocks.range(first..).map(|block| (block.start, &block.bytes[..]));
-        let all = blocks.chain([(self.tail_start, &self.tail[..])]);
-        all.map(move |(start, bytes)| &bytes[offset.saturating_sub(start) as usize..])
+        let is_own = |block: &Block| self.borrowed.front().is_none_or(|(start, _)| block.start < *start);
+        self.blocks
+            .range(first..)
+            .map(move |block| (block.start, &block.bytes[..], is_own(block).then_some(&block.bytes)))
+            .chain([(self.tail_start, &self.tail[..], None)])
+            .take_while(move |(start, ..)| *start < offset.saturating_add(max as u64))
+            .map(move |(start, bytes, block)| (&bytes[offset.saturating_sub(start) as usize..], block))
     }
 }
 
@@ -203,7 +166,7 @@ mod tests {
     use super::*;
 
     fn all(backlog: &Backlog, offset: u64, max: usize) -> Vec<u8> {
-        backlog.read(offset, max).flat_map(|piece| piece.bytes().to_vec()).collect()
+        backlog.read(offset, max).flat_map(|(bytes, _)| bytes.to_vec()).collect()
     }
 
     #[test]
@@ -212,34 +175,34 @@ mod tests {
         let mut stream = Vec::new();
         for i in 0..5000u32 {
             let command = format!("*1\r\n${i}\r\n");
-            backlog.append(&[command.as_bytes(), b"+"]);
+            backlog.append(command.as_bytes());
             stream.extend_from_slice(command.as_bytes());
-            stream.push(b'+');
         }
         let big = vec![b'x'; 3 * BLOCK_BYTES];
-        backlog.append(&[&big]);
+        backlog.append(&big);
         stream.extend_from_slice(&big);
         assert_eq!((backlog.start(), backlog.end()), (100, 100 + stream.len() as u64));
         for from in (0..=stream.len()).step_by(997) {
             assert_eq!(all(&backlog, 100 + from as u64, usize::MAX), stream[from..]);
-            assert_eq!(Vec::from_iter(backlog.slices(100 + from as u64)).concat(), stream[from..]);
         }
         assert!(backlog.read(100, 1).count() == 1 && !backlog.holds(99));
-        assert!(matches!(backlog.read(100, 1).next(), Some(Chunk::Shared(_))));
+        assert!(matches!(backlog.read(100, 1).next(), Some((_, Some(_)))));
     }
 
     #[test]
     fn forgets_what_nobody_needs() {
         let mut backlog = Backlog::new(0);
-        (0..100).for_each(|_| backlog.append(&[&[b'x'; BLOCK_BYTES / 2]]));
+        (0..100).for_each(|_| backlog.append(&[b'x'; BLOCK_BYTES / 2]));
         let end = backlog.end();
-        assert!(!backlog.trim(end as usize, end));
+        backlog.trim(end as usize, end);
         // A reader at the start keeps all blocks.
-        assert!(!backlog.trim(0, 0));
-        assert!(backlog.trim(3 * BLOCK_BYTES, end));
+        backlog.trim(0, 0);
+        assert_eq!(backlog.start(), 0);
+        backlog.trim(3 * BLOCK_BYTES, end);
         assert_eq!(backlog.len(), 3 * BLOCK_BYTES);
         assert_eq!(all(&backlog, backlog.start(), usize::MAX).len(), 3 * BLOCK_BYTES);
-        assert!(backlog.trim(0, end) && backlog.holds(end) && backlog.end() == end);
+        backlog.trim(0, end);
+        assert!(backlog.len() == BLOCK_BYTES && backlog.holds(end) && backlog.end() == end);
     }
 
     #[test]
@@ -247,15 +210,13 @@ mod tests {
         for cursor in [0, 100, 3 * MAX_BLOCK_BYTES + 8, BORROWED_MIN + 11] {
             let value: Bytes = (0..BORROWED_MIN + 5).map(|at| (at % 251) as u8).collect();
             let (mut backlog, stream) = (Backlog::new(0), [b"head", &value[..], b"end"].concat());
-            backlog.append(&[b"head"]);
+            backlog.append(b"head");
             backlog.append_shared(&value);
-            backlog.append(&[b"end"]);
+            backlog.append(b"end");
             assert!(!value.is_unique());
             backlog.trim(0, cursor as u64);
-            let sent: Vec<Bytes> = backlog
-                .read(cursor as u64, usize::MAX)
-                .filter_map(|chunk| if let Chunk::Shared(bytes) = chunk { Some(bytes) } else { None })
-                .collect();
+            let sent: Vec<Bytes> =
+                backlog.read(cursor as u64, usize::MAX).filter_map(|(_, block)| block.cloned()).collect();
             while backlog.has_borrowed() {
                 assert!(backlog.memory() >= value.len());
                 backlog.copy_borrowed();
@@ -269,10 +230,11 @@ mod tests {
     #[test]
     fn keeps_little_of_something_large() {
         let mut backlog = Backlog::new(0);
-        backlog.append(&[b"small", &[b'x'; 10 * MAX_BLOCK_BYTES], b"end"]);
+        backlog.append(&[&b"small"[..], &vec![b'x'; 10 * MAX_BLOCK_BYTES], b"end"].concat());
         let end = backlog.end();
         assert_eq!(all(&backlog, 0, usize::MAX).len(), end as usize);
-        assert!(backlog.trim(100, end) && backlog.len() <= 100 + MAX_BLOCK_BYTES);
+        backlog.trim(100, end);
+        assert!(backlog.len() <= 100 + MAX_BLOCK_BYTES);
         assert!(all(&backlog, end - 100, usize::MAX).ends_with(b"xxend"));
     }
 }

@@ -167,7 +167,7 @@ mod tests {
     fn who_may_go_on() {
         let mut history = History::new(id(1));
         let mut backlog = Backlog::new(100);
-        backlog.append(&[b"0123456789"]);
+        backlog.append(b"0123456789");
         let place = |history: &History, of: u8, wanted| {
             history.resume_offset(Some(&backlog), id(of).as_str().as_bytes(), wanted)
         };

@@ -18,7 +18,7 @@ mod history;
 mod merge;
 mod payload;
 
-pub use backlog::{Backlog, Chunk};
+pub use backlog::Backlog;
 pub use handshake::{Failure, Handshake, ReplicaInfo, SyncReply};
 pub use history::{FullSyncReason, History, ID_LEN, Id};
 pub use merge::{Merge, Ticket, Tie};

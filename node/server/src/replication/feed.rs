@@ -3,7 +3,6 @@
 use std::time::Instant;
 
 use config::{BufferLimit, Config};
-use replication::Chunk;
 use runtime::log::{notice, routine_warning, warning};
 use runtime::{allocator, executor};
 
@@ -253,16 +252,15 @@ pub fn fill_replica(core: &mut Core, index: u32) {
             .get(core.env.index(), index)
             .filter(|replica| replica.stage == ReplicaState::Online);
         let (Some(replica), Some(backlog)) = (replica, &stream.backlog) else { return };
-        match scope {
-            Scope::Core => backlog.read(replica.cursor, SEND_BYTES).for_each(|piece| match piece {
-                Chunk::Shared(bytes) => output.shared(bytes),
-                Chunk::Passing(bytes) => output.raw(bytes),
-            }),
-            Scope::Process => {
-                let mut slices = backlog.slices(replica.cursor);
-                while let Some(bytes) = slices.next().filter(|_| output.len() < COPY_BYTES) {
-                    output.raw(bytes);
-                }
+        // A full synchronization has replaced the stream, and this replica is about to be removed.
+        if !backlog.holds(replica.cursor) {
+            return;
+        }
+        let is_own = scope == Scope::Core;
+        for (bytes, block) in backlog.read(replica.cursor, if is_own { SEND_BYTES } else { COPY_BYTES }) {
+            match block.filter(|_| is_own) {
+                Some(block) => output.shared(block.slice_ref(bytes)),
+                None => output.raw(bytes),
             }
         }
         replica.cursor += output.len() as u64;

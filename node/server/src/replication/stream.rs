@@ -125,7 +125,7 @@ impl Stream {
     pub(super) fn append(&mut self, part: Segment<'_>) {
         self.change_backlog(|backlog| match (backlog, part) {
             (None, _) => {}
-            (Some(backlog), Segment::Bytes(bytes)) => backlog.append(&[bytes]),
+            (Some(backlog), Segment::Bytes(bytes)) => backlog.append(bytes),
             (Some(backlog), Segment::Blob(value)) => backlog.append_shared(value),
         });
     }
@@ -134,7 +134,7 @@ impl Stream {
     pub(super) fn trim(&mut self, size: u64) {
         let needed = self.replicas.min_cursor();
         self.change_backlog(|backlog| {
-            backlog.iter_mut().for_each(|backlog| _ = backlog.trim(size as usize, needed))
+            backlog.iter_mut().for_each(|backlog| backlog.trim(size as usize, needed))
         });
     }
 

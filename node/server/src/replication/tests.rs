@@ -67,6 +67,14 @@ fn the_stream_has_only_writes_and_selects_a_database_once() {
 }
 
 #[test]
+fn a_replica_gets_nothing_of_a_stream_that_has_begun_again_before_its_offset() {
+    let mut core = Core::for_test();
+    let replica = add_replica(&mut core);
+    core.replication.stream.restart(random_id(), 0);
+    assert_eq!(stream_of(&mut core, replica), "");
+}
+
+#[test]
 fn wait_ends_when_a_replica_has_acknowledged_the_write() {
     let mut core = Core::for_test();
     let (client, replica) = (core.connect(), add_replica(&mut core));
