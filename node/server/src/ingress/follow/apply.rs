@@ -12,17 +12,17 @@ use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use cluster::SlotSet;
 use commands::table::{CommandRef, Run};
-use commands::{Args, Error, ExpiredKeys};
+use commands::{Args, Error, ExpiredKeys, Origin};
 use resp::Reply;
+use store::DbIndex;
 
+use crate::client::exec_context::ExecContext;
+use crate::client::reply_queue::to_bytes;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::ingress::cross_core::{keys_of, owner_of, serves_settled};
+use crate::ingress::cross_core::{holds_nothing_back, keys_of, owner_of, serves_settled};
 use crate::ingress::follow::commands::{Commands, Part};
-use crate::ingress::follow::piece::{Piece, Router};
-use crate::ingress::follow::run::{
-    check_reply, describe_failure, imported_context, run_imported, takes_writes,
-};
+use crate::ingress::follow::piece::{Piece, Router, describe_failure};
 use crate::ingress::queued::is_message;
 use crate::mesh::frame::Words;
 use crate::mesh::sized_message::Parcel;
@@ -30,6 +30,7 @@ use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::process::CoreState;
 use crate::pubsub;
 use crate::replication::{Ended, is_not_understood};
+use crate::scripts::with_internal_client;
 use crate::writes::with_expired_keys;
 
 /// A command that ran on the master has failed here.
@@ -221,6 +222,26 @@ fn run_on_owners(core: &mut Core, parts: &[Part<'_>], serial: &SlotSet, stream: 
 
 fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Failure> {
     let (command, db, words) = piece.command(index, stream);
-    let words = Words::from_iter(words);
-    run_imported(core, &Args::new(&words), db).map_err(|error| failed(command.row, words[0], &error))
+    let (words, context, mut reply) = (Words::from_iter(words), imported_context(core, db), Reply::default());
+    let outcome = with_internal_client(core, &mut reply, context, |core, client| {
+        core.call_once(client, command.row, &Args::new(&words), None, context)
+    });
+    outcome.and_then(|()| check_reply(&reply)).map_err(|error| failed(command.row, words[0], &error))
+}
+
+/// Whether no pause, migration or script keeps this core from running the commands of another server now.
+pub(super) fn takes_writes(core: &Core) -> bool {
+    holds_nothing_back(core) && !core.scripting.is_busy()
+}
+
+fn imported_context(core: &Core, db: DbIndex) -> ExecContext {
+    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(core.env.index(), db) }
+}
+
+/// Fails if `reply` is an error.
+fn check_reply(reply: &Reply) -> Result<(), Error> {
+    if !reply.segments().next().is_some_and(|first| first.bytes().starts_with(b"-")) {
+        return Ok(());
+    }
+    Err(Error::text(String::from_utf8_lossy(to_bytes(reply)[1..].trim_ascii_end()).into_owned()))
 }

@@ -6,7 +6,7 @@ use cluster::SlotSet;
 use commands::Origin;
 
 use crate::core::Core;
-use crate::ingress::follow::run::takes_writes;
+use crate::ingress::follow::apply::takes_writes;
 use crate::mesh::sized_message::Parcel;
 use crate::replication::Ended;
 use crate::replication::process::is_whole;

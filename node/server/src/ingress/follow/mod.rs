@@ -5,7 +5,6 @@
 //!
 //! - `link`: a task on one core that has the connection.
 //! - `commands`, `piece`: split the master's stream into commands. `apply` runs them. Both use all cores at once.
-//! - `run`: what they need for a single command.
 //! - `install`: replaces the keys of all cores by those of a snapshot.
 //! - `failover`: FAILOVER, with which a master becomes a replica of its replica.
 
@@ -15,7 +14,6 @@ mod failover;
 mod install;
 mod link;
 mod piece;
-mod run;
 
 use std::cell::RefCell;
 use std::convert::Infallible;

@@ -7,17 +7,26 @@ use std::ops::Range;
 use aof::{Found, Reader};
 use base::{Slot, key_slot};
 use cluster::SlotSet;
-use commands::table::{CommandRef, Condition, CrossCore, Group, Lend, Run, ServerCommand, Split};
+use commands::table::ServerCommand::{Exec, Multi, Ping, Replconf, Select};
+use commands::table::{CommandRef, Condition, CrossCore, Group, Lend, Run, Split};
 use commands::{Args, Error, Origin, Settings};
 use store::DbIndex;
 
-use crate::ingress::follow::run::{describe_failure, resolve_imported};
 use crate::mesh::frame::Words;
 use crate::propagation::batch::is_empty_hdel;
 use crate::route::{self, KeySlots};
 
 /// A command whose result is a whole value counts like so many that move one element.
 const VALUE_WEIGHT: usize = 64;
+
+const NEEDS_EFFECTS: Error =
+    Error::new("ERR the source must pass on the effects of scripts: lua-replicate-commands yes");
+
+/// Says that the command with this `name` has failed, as part of a sentence.
+pub(super) fn describe_failure(name: &[u8], error: &Error) -> String {
+    let hint = if name.eq_ignore_ascii_case(b"select") { "; see the directive databases" } else { "" };
+    format!("{} fails here{hint} ({error})", name[..name.len().min(64)].escape_ascii())
+}
 
 /// What a core knows when it parses.
 pub(super) struct Router<'a, F> {
@@ -47,7 +56,7 @@ impl Command {
 }
 
 /// A place in a piece.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(super) struct Place {
     /// In the stream.
     pub(super) bytes: usize,
@@ -58,6 +67,7 @@ pub(super) struct Place {
 }
 
 /// Commands that follow one another in the stream.
+#[derive(Default)]
 pub(super) struct Piece {
     pub(super) start: usize,
     pub(super) end: Place,
@@ -96,16 +106,10 @@ impl Piece {
         let mut piece = Piece {
             start: range.start,
             end: Place { bytes: range.start, commands: 0, db: None },
-            first_db: 0,
             commands: Vec::with_capacity(expected),
             words: Vec::with_capacity(3 * expected),
             by_core: vec![Vec::new(); router.cores + 1],
-            stops: Vec::new(),
-            weight: 0,
-            ends_transaction: false,
-            open_transaction: None,
-            asks_for_ack: false,
-            error: None,
+            ..Piece::default()
         };
         while piece.end.bytes < range.end {
             let rest = &stream[piece.end.bytes..];
@@ -142,24 +146,33 @@ impl Piece {
         router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
     ) -> Result<(), String> {
         let (args, failure) = (&Args::new(words), |error: Error| describe_failure(words[0], &error));
-        let row = match resolve_imported(args) {
-            Ok(Some(row)) => row,
-            Ok(None) => {
-                if args.is(0, "multi") || args.is(0, "exec") {
-                    self.open_transaction = args.is(0, "multi").then_some(self.end);
-                    self.ends_transaction |= args.is(0, "exec");
-                }
-                self.asks_for_ack |= args.is(1, "getack");
-                return Ok(());
-            }
+        let row = match CommandRef::resolve_trusted(args) {
             Err(_) if is_empty_hdel(args) => return Ok(()),
-            Err(error) => return Err(failure(error)),
+            row => row.map_err(failure)?,
         };
-        if let Run::Server(ServerCommand::Select) = row.run {
-            let db = args.integer(1).and_then(|db| router.settings.database(Origin::Ingress, db));
-            self.end.db = Some(db.map_err(failure)?);
-            return Ok(());
+        match row.run {
+            _ if row.is_script() => return Err(failure(NEEDS_EFFECTS)),
+            Run::Server(Multi) => self.open_transaction = Some(self.end),
+            Run::Server(Exec) => (self.open_transaction, self.ends_transaction) = (None, true),
+            Run::Server(Ping | Replconf) => self.asks_for_ack |= args.is(1, "getack"),
+            Run::Server(Select) => {
+                let db = args.integer(1).and_then(|db| router.settings.database(Origin::Ingress, db));
+                self.end.db = Some(db.map_err(failure)?);
+            }
+            _ => self.add_command(stream, row, words, router),
         }
+        Ok(())
+    }
+
+    /// The same for one that does more than frame or serve the stream.
+    fn add_command(
+        &mut self,
+        stream: &[u8],
+        row: CommandRef,
+        words: &[&[u8]],
+        router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
+    ) {
+        let args = &Args::new(words);
         let mut add = |slot: Option<Slot>, name: &[&[u8]], rest: &[&[u8]]| {
             let (first, start) =
                 (self.words.len(), |word: &[u8]| word.as_ptr().addr() - stream.as_ptr().addr());
@@ -186,7 +199,6 @@ impl Piece {
                 };
             }
         }
-        Ok(())
     }
 
     /// The indexes in `range` of the commands that `core` runs alone, or with `None` of those that no single core runs.
