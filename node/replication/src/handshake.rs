@@ -6,10 +6,9 @@
 //! SYNC instead.
 //!
 //! Order of calls: send [`Handshake::output`], pass received data to [`Handshake::receive`] and log
-//! [`Handshake::notes`], until there is a [`SyncReply`] or a [`Failure`].
+//! [`Handshake::notes`], until there is a [`SyncReply`] or an error for the log.
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use base::probe::{self, Mark};
 
@@ -18,6 +17,9 @@ use crate::payload::{Framing, SnapshotReceiver};
 
 /// The longest accepted reply line in bytes.
 const LINE_MAX: usize = 64 * 1024;
+
+/// The version that a replica announces: the newest one whose snapshots it can read.
+const VERSION: &[u8] = b"9.0.0";
 
 /// What a replica tells its master about itself.
 #[derive(Debug, Clone, Default)]
@@ -30,8 +32,6 @@ pub struct ReplicaInfo {
     pub port: u16,
     /// The announced IP address; when empty, the master uses the address of the connection.
     pub ip: String,
-    /// The version of this replica, from which the master knows which features a snapshot may use.
-    pub version: String,
     /// The replication ID and the offset of the data this replica has.
     pub resume: Option<(Id, u64)>,
     /// A further capability to announce, which masters that do not know it ignore; empty for none.
@@ -54,16 +54,6 @@ pub enum SyncReply {
         /// The snapshot, of which nothing has been received yet.
         payload: SnapshotReceiver,
     },
-}
-
-/// Why the handshake failed, as text for the log.
-#[derive(Debug, PartialEq, Eq)]
-pub struct Failure(String);
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }
 
 /// A request whose reply is pending.
@@ -128,7 +118,7 @@ impl Handshake {
     ///
     /// # Errors
     /// The master rejected the request or sent an invalid reply.
-    pub fn receive(&mut self, data: &[u8]) -> Result<Option<(SyncReply, usize)>, Failure> {
+    pub fn receive(&mut self, data: &[u8]) -> Result<Option<(SyncReply, usize)>, String> {
         let mut used = 0;
         while let Some(end) = memchr::memchr(b'\n', &data[used..]) {
             self.line.extend_from_slice(&data[used..used + end]);
@@ -142,36 +132,34 @@ impl Handshake {
         }
         self.line.extend_from_slice(&data[used..]);
         if self.line.len() > LINE_MAX {
-            return Err(Failure("Protocol error reading from PRIMARY: the reply line is too long".into()));
+            return Err("Protocol error reading from PRIMARY: the reply line is too long".into());
         }
         Ok(None)
     }
 
     /// Handles the reply to the oldest pending request.
-    fn handle_reply(&mut self, line: &[u8]) -> Result<Option<SyncReply>, Failure> {
+    fn handle_reply(&mut self, line: &[u8]) -> Result<Option<SyncReply>, String> {
         let text = String::from_utf8_lossy(line);
         let refused = line.starts_with(b"-");
         match self.pending.pop_front() {
             Some(PendingRequest::Ping)
                 if text.starts_with("-NOAUTH") && self.greeting.password.is_empty() =>
             {
-                return Err(Failure(format!(
+                return Err(format!(
                     "PRIMARY requires a password: set masterauth, and masteruser for an ACL user. It replied: {text}"
-                )));
+                ));
             }
             Some(PendingRequest::Ping) => {
                 // A master that cannot write its files can still replicate, and needs its replica all the more.
                 let harmless = ["-NOAUTH", "-NOPERM", "-ERR operation not permitted", "-MISCONF"];
                 if !line.starts_with(b"+") && !harmless.iter().any(|start| text.starts_with(start)) {
-                    return Err(Failure(format!("Error reply to PING from primary: '{text}'")));
+                    return Err(format!("Error reply to PING from primary: '{text}'"));
                 }
                 self.note("Primary replied to PING, replication can continue...");
                 self.send_replica_info();
             }
             Some(PendingRequest::Auth) if refused => {
-                return Err(Failure(format!(
-                    "Unable to AUTH to PRIMARY: {text} (check masterauth and masteruser)"
-                )));
+                return Err(format!("Unable to AUTH to PRIMARY: {text} (check masterauth and masteruser)"));
             }
             Some(PendingRequest::Conf(option)) if refused => {
                 self.note(format!("(Non critical) Primary does not understand REPLCONF {option}: {text}"));
@@ -180,19 +168,19 @@ impl Handshake {
             Some(PendingRequest::Psync) => return self.handle_psync_reply(line, &text),
             Some(PendingRequest::SnapshotHeader) if refused => {
                 let reason = text.trim_start_matches('-');
-                return Err(Failure(format!("PRIMARY aborted replication with an error: {reason}")));
+                return Err(format!("PRIMARY aborted replication with an error: {reason}"));
             }
             Some(PendingRequest::SnapshotHeader) => {
                 let framing = Framing::parse(line).ok_or_else(|| {
-                    Failure(format!(
+                    format!(
                         "Bad protocol from PRIMARY, the first byte is not '$' (we received '{text}'), are you sure \
                          the host and port are right?"
-                    ))
+                    )
                 })?;
                 let payload = SnapshotReceiver::new(framing);
                 return Ok(Some(SyncReply::Full { place: self.place, payload }));
             }
-            None => return Err(Failure(format!("Unexpected line from PRIMARY: '{text}'"))),
+            None => return Err(format!("Unexpected line from PRIMARY: '{text}'")),
         }
         if self.pending.is_empty() {
             self.ask_psync();
@@ -206,7 +194,7 @@ impl Handshake {
 
     /// Sends AUTH and the REPLCONF requests.
     fn send_replica_info(&mut self) {
-        let ReplicaInfo { user, password, port, ip, version, capability, .. } = self.greeting.clone();
+        let ReplicaInfo { user, password, port, ip, capability, .. } = self.greeting.clone();
         if !password.is_empty() {
             let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
             let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -219,7 +207,7 @@ impl Handshake {
         }
         let words = [&b"capa"[..], b"eof", b"capa", b"psync2", b"capa", capability.as_bytes()];
         self.conf("capa", &words[..if capability.is_empty() { 4 } else { 6 }]);
-        self.conf("VERSION", &[b"version", version.as_bytes()]);
+        self.conf("VERSION", &[b"version", VERSION]);
     }
 
     fn conf(&mut self, name: &'static str, options: &[&[u8]]) {
@@ -248,12 +236,10 @@ impl Handshake {
         }
     }
 
-    fn handle_psync_reply(&mut self, line: &[u8], text: &str) -> Result<Option<SyncReply>, Failure> {
+    fn handle_psync_reply(&mut self, line: &[u8], text: &str) -> Result<Option<SyncReply>, String> {
         if let Some(rest) = line.strip_prefix(b"+CONTINUE") {
             if self.greeting.resume.is_none() {
-                return Err(Failure(
-                    "PRIMARY replied +CONTINUE, but this replica has no cached primary".into(),
-                ));
+                return Err("PRIMARY replied +CONTINUE, but this replica has no cached primary".into());
             }
             self.note("Successful partial resynchronization with primary.");
             return Ok(Some(SyncReply::Continue(Id::parse(rest.trim_ascii()))));
@@ -262,19 +248,17 @@ impl Handshake {
             self.place = full_place(text);
             match &self.place {
                 Some((id, offset)) => self.note(format!("Full resync from primary: {id}:{offset}")),
-                None => return Err(Failure("Primary replied with wrong +FULLRESYNC syntax.".into())),
+                None => return Err("Primary replied with wrong +FULLRESYNC syntax.".into()),
             }
             self.pending.push_back(PendingRequest::SnapshotHeader);
             return Ok(None);
         }
         if self.greeting.fails_over {
-            return Err(Failure(format!("Failover target rejected psync request: {text}")));
+            return Err(format!("Failover target rejected psync request: {text}"));
         }
         if ["-NOMASTERLINK", "-LOADING", "-BUSY"].iter().any(|code| text.starts_with(code)) {
             probe::mark(Mark::PsyncIsPutOff);
-            return Err(Failure(format!(
-                "Primary is currently unable to PSYNC but should be in the future: {text}"
-            )));
+            return Err(format!("Primary is currently unable to PSYNC but should be in the future: {text}"));
         }
         self.note(if text.starts_with("-ERR") {
             format!("Primary does not support PSYNC or is in error state (reply: {text})")
@@ -300,7 +284,7 @@ mod tests {
     use super::*;
 
     fn greeting(resume: Option<(Id, u64)>) -> ReplicaInfo {
-        ReplicaInfo { port: 7000, version: "9.0.0".into(), resume, ..ReplicaInfo::default() }
+        ReplicaInfo { port: 7000, resume, ..ReplicaInfo::default() }
     }
 
     /// The requests the replica sent, one per line, with the arguments separated by spaces.
@@ -362,10 +346,10 @@ mod tests {
         assert!(Handshake::new(greeting(None)).receive(b"-MISCONF x\r\n").is_ok());
         let secret = ReplicaInfo { password: "p".into(), ..greeting(None) };
         let forgotten = Handshake::new(greeting(None)).receive(b"-NOAUTH x\r\n").unwrap_err();
-        assert!(forgotten.to_string().contains("set masterauth"));
+        assert!(forgotten.contains("set masterauth"));
         assert!(Handshake::new(secret.clone()).receive(b"-NOAUTH x\r\n").is_ok());
         let (mut handshake, _) = introduced(secret);
-        assert!(handshake.receive(b"-WRONGPASS no\r\n").unwrap_err().to_string().contains("Unable to AUTH"));
+        assert!(handshake.receive(b"-WRONGPASS no\r\n").unwrap_err().contains("Unable to AUTH"));
         let ready = |answer: &[u8]| {
             let (mut handshake, _) = introduced(greeting(None));
             assert!(handshake.receive(b"+OK\r\n+OK\r\n+OK\r\n").unwrap().is_none());
@@ -374,7 +358,7 @@ mod tests {
             (result.map(|answer| answer.map(|(_, used)| used)), said(&mut handshake))
         };
         for passing in [&b"-LOADING x\r\n"[..], b"-BUSY x\r\n"] {
-            assert!(ready(passing).0.unwrap_err().to_string().contains("in the future"));
+            assert!(ready(passing).0.unwrap_err().contains("in the future"));
         }
         assert!(ready(b"+FULLRESYNC x\r\n").0.is_err() && ready(b"+CONTINUE\r\n").0.is_err());
         assert_eq!(ready(b"-ERR unknown command\r\n"), (Ok(None), "SYNC".into()));

@@ -60,11 +60,6 @@ impl<T> Merge<T> {
         Merge { logs: (0..cores).map(|_| VecDeque::new()).collect(), arrivals: 0, fences: 0 }
     }
 
-    /// The number of records of `core` that wait.
-    pub fn waiting(&self, core: u16) -> usize {
-        self.logs[usize::from(core)].len()
-    }
-
     /// Adds the next record of `core`. Calls `emit` for each transaction or single record that can leave now, with the
     /// content from each of its cores.
     pub fn push(&mut self, core: u16, tie: Tie, content: T, mut emit: impl FnMut(&mut [(u16, T)])) {
@@ -127,7 +122,7 @@ mod tests {
         assert_eq!(push(merge, 3, Tie::None, 'x'), "x");
         assert_eq!(push(merge, 1, Tie::None, 'y'), "y");
         assert_eq!(push(merge, 1, with(1, &[0, 1]), 'A'), "aA bB c");
-        assert!((0..4).all(|core| merge.waiting(core) == 0));
+        assert!(merge.logs.iter().all(VecDeque::is_empty));
     }
 
     #[test]

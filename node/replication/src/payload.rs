@@ -8,7 +8,7 @@
 //! Before the header, a busy master sends line feeds to show that it is alive.
 
 /// The length of the end marker in characters.
-pub const MARK_LEN: usize = 40;
+const MARK_LEN: usize = 40;
 
 /// How the end of the snapshot is marked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,10 +76,9 @@ impl SnapshotReceiver {
                 (used as u64 == missing).then_some(used)
             }
             Framing::Marker(mark) => {
-                let mark = *mark;
                 let before = self.held.len();
                 self.held.extend_from_slice(data);
-                let end = find(&self.held, &mark);
+                let end = memchr::memmem::find(&self.held, mark);
                 // Without the marker, everything except its possible start belongs to the snapshot.
                 let certain = end.unwrap_or((self.held.len() + 1).saturating_sub(MARK_LEN));
                 image.extend(self.held.drain(..certain));
@@ -88,10 +87,6 @@ impl SnapshotReceiver {
             }
         }
     }
-}
-
-fn find(bytes: &[u8], mark: &[u8; MARK_LEN]) -> Option<usize> {
-    memchr::memmem::find(bytes, mark)
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use config::Config;
 
 use crate::blocking::unblock::remove_blocked;
 use crate::client::connection::Client;
-use crate::client::pause::Throttle;
+use crate::client::pause::{PauseReason, PauseScope, Throttle};
 use crate::client::transaction::Transaction;
 use crate::connections::limits;
 use crate::core::{Core, Message};
@@ -164,6 +164,18 @@ impl Core {
             self.pause_for_failover(until);
             self.cluster_changed();
         }
+    }
+
+    /// Begins a pause without a time limit, or without a `scope` ends it.
+    pub fn set_pause(&mut self, reason: PauseReason, scope: Option<PauseScope>) {
+        if let Some(scope) = scope {
+            self.pause.start(reason, i64::MAX as u64, scope);
+        } else {
+            self.pause.stop(reason);
+            self.resume_paused();
+        }
+        self.update_expired_keys_mode();
+        self.publish_obstacles();
     }
 
     /// Retries all requests that were held back. Those that must still wait are held back again.

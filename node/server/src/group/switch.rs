@@ -77,14 +77,7 @@ pub(super) fn set_pause(core: &mut Core, is_paused: bool) {
     let cores = core.all_cores();
     core.on_cores(&cores, |core| {
         core.group.member.iter_mut().for_each(|member| member.is_paused = is_paused);
-        if is_paused {
-            core.pause.start(PauseReason::Failover, i64::MAX as u64, PauseScope::Keys);
-        } else {
-            core.pause.stop(PauseReason::Failover);
-            core.resume_paused();
-        }
-        core.update_expired_keys_mode();
-        core.publish_obstacles();
+        core.set_pause(PauseReason::Failover, is_paused.then_some(PauseScope::Keys));
     });
     core.publish_transaction();
     core.replication

@@ -294,21 +294,13 @@ fn check_disk(core: &mut Core) {
     if !core.env.config().replication.replica_ignore_disk_write_errors {
         fatal("Replica was unable to write command to disk.");
     }
-    if core.replication.is_disk_warning_due(core.env.steady_ms()) {
+    if core.env.steady_ms().saturating_sub(core.replication.disk_warned_ms) > DISK_WARNING_MS {
+        core.replication.disk_warned_ms = core.env.steady_ms();
         warning!("Replica is applying a command even though it is unable to write to disk.");
     }
 }
 
 impl Replication {
-    /// Whether to log now that the disk is failing, which is done once in a while.
-    pub(super) fn is_disk_warning_due(&mut self, now_ms: u64) -> bool {
-        let due = now_ms.saturating_sub(self.disk_warned_ms) > DISK_WARNING_MS;
-        if due {
-            self.disk_warned_ms = now_ms;
-        }
-        due
-    }
-
     /// Appends the request of `input` to this node's own stream; a transaction only when it is complete.
     fn relay(&mut self, inbound: &mut Inbound, input: &Input) {
         if inbound.queue.is_some() {

@@ -37,9 +37,6 @@ const KEEPALIVE: Duration = Duration::from_secs(3);
 /// Maximum time to load keys before other tasks run.
 const SLICE: Duration = Duration::from_micros(500);
 
-/// The version this replica announces to its master: the newest one whose snapshots it can read.
-const SPEAKS_VERSION: &str = "9.0.0";
-
 /// Why an attempt has ended.
 #[derive(Clone)]
 pub enum Ended {
@@ -78,11 +75,8 @@ impl Replication {
                 .clone(),
             port: if announced != 0 { announced } else { own },
             ip: config.replica_announce_ip.clone(),
-            version: SPEAKS_VERSION.to_owned(),
             resume: resume.then(|| (self.stream.history.id, self.offset())),
-            capability: String::new(),
-            fails_over: false,
-            is_member: false,
+            ..ReplicaInfo::default()
         }
     }
 }
@@ -258,7 +252,7 @@ impl Connection<'_> {
             if handshake.is_accepted() || matches!(answer, Ok(Some(_))) {
                 accepted().await;
             }
-            if let Some((answer, used)) = answer.map_err(|failure| Ended::Broken(failure.to_string()))? {
+            if let Some((answer, used)) = answer.map_err(Ended::Broken)? {
                 self.rest.start += used;
                 return Ok(answer);
             }

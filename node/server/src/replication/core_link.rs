@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use replication::{History, Id, SyncReply};
+use replication::{Id, SyncReply};
 use runtime::executor;
 use runtime::log::{notice, routine};
 
@@ -132,7 +132,7 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     core.cluster.snapshot_received();
     restart_aof(core);
     let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
-    core.replication.stream.restart(History::new(id), offset);
+    core.replication.stream.restart(id, offset);
     Ok(())
 }
 

@@ -9,8 +9,8 @@ use crate::replication::feed::write_to_replica;
 use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
-use crate::replication::upstream::{Link, Upstream};
-use crate::replication::{Replication, Scope};
+use crate::replication::upstream::Link;
+use crate::replication::{Replication, Scope, Stream};
 
 /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.
 pub fn cron(core: &mut Core) {
@@ -19,7 +19,8 @@ pub fn cron(core: &mut Core) {
         reconnect(core);
     }
     let period_s = u64::from(core.env.config().replication.repl_ping_replica_period);
-    let is_ping_due = core.replication.count_second(period_s);
+    let is_ping_due = core.replication.seconds.is_multiple_of(period_s);
+    core.replication.seconds += 1;
     for &scope in core.replication.scopes() {
         ping_replicas(core, scope, is_ping_due);
         drop_dead_replicas(core, scope);
@@ -69,14 +70,16 @@ impl Replication {
 
     /// Frees a backlog after `repl-backlog-ttl` without replicas. A replica keeps its backlog because it may be promoted.
     fn free_backlog_if_idle(&mut self, env: &Env, scope: Scope) {
-        let (now_ms, ttl_s) = (env.steady_ms(), env.config().replication.repl_backlog_ttl);
-        match scope {
-            Scope::Core => !self.is_replica() && self.stream.free_idle_backlog(now_ms, ttl_s),
-            Scope::Process if env.config().is_replicated() => false,
-            Scope::Process => self
-                .process
-                .with(|shared| shared.source.is_none() && shared.stream.free_idle_backlog(now_ms, ttl_s)),
+        let free = |stream: &mut Stream| {
+            stream.free_idle_backlog(env.steady_ms(), env.config().replication.repl_backlog_ttl)
         };
+        match scope {
+            Scope::Core if !self.is_replica() => free(&mut self.stream),
+            Scope::Process if !env.config().is_replicated() => {
+                self.process.with(|shared| _ = shared.source.is_none().then(|| free(&mut shared.stream)))
+            }
+            _ => {}
+        }
     }
 }
 
@@ -94,8 +97,10 @@ fn check_master_link(core: &mut Core) -> Result<(), &'static str> {
 
 /// Whether a snapshot is being received from a master that has been silent for the node timeout.
 fn is_full_sync_lost(core: &Core) -> bool {
-    let receives = |upstream: &&Upstream| matches!(upstream.link(), Link::ReceivingSnapshot(..));
-    let Some(upstream) = core.replication.upstream.as_ref().filter(receives) else { return false };
+    let Some(upstream) = core.replication.upstream.as_ref().filter(|it| it.link().snapshot().is_some())
+    else {
+        return false;
+    };
     let Some(master) = core.cluster.myself().master.and_then(|master| core.cluster.node(master)) else {
         return false;
     };
@@ -142,14 +147,5 @@ fn drop_dead_replicas(core: &mut Core, scope: Scope) {
         let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
         warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
         core.clients.close(replica.index);
-    }
-}
-
-impl Replication {
-    /// Counts a run of the replication cron. Returns whether a PING is due, once every `period_s` runs.
-    pub(super) fn count_second(&mut self, period_s: u64) -> bool {
-        let due = self.seconds.is_multiple_of(period_s);
-        self.seconds += 1;
-        due
     }
 }

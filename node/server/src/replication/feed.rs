@@ -165,7 +165,7 @@ impl Replication {
     #[inline]
     pub(super) fn good_replicas(&self) -> u32 {
         match &self.synchronous {
-            Some(synchronous) => synchronous.members(),
+            Some(synchronous) => synchronous.members,
             None => self.replicas().good() + self.process.good_replicas(),
         }
     }

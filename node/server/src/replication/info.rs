@@ -7,7 +7,7 @@ use crate::process::env::Env;
 use crate::replication::process::{Failover, first_replica_core, is_whole};
 use crate::replication::replicas::Replica;
 use crate::replication::{Link, MasterReport, Replication, Scope, Stream};
-use crate::telemetry::{Fields, Sample, Samples, shown_host, write_field};
+use crate::telemetry::{Fields, Sample, Samples, shown_host};
 
 /// What INFO and ROLE tell of a core or of the process.
 pub struct Report {
@@ -98,7 +98,7 @@ impl Replication {
     /// The memory of the backlog in bytes: within `repl-backlog-size`, and beyond it for replicas that lag.
     pub fn memory_of_backlogs(&self, env: &Env) -> (u64, u64) {
         let excess = self.excess_backlog(env.config().replication.repl_backlog_size);
-        (self.backlog_memory().saturating_sub(excess), excess)
+        (self.excess_backlog(0).saturating_sub(excess), excess)
     }
 
     /// Whether the link to the master of this core, or of the process, is up; `None` if there is no master.
@@ -172,8 +172,9 @@ fn master_of_process(core: &Core) -> Option<MasterReport> {
     Some(MasterReport { link, heard_ms: core.env.bus_now(), ..MasterReport::new((host, port)) })
 }
 
-/// The section of INFO: the fields before the list of replicas, that list, and the fields after it.
-pub fn section(env: &Env, report: Report) -> (Fields, ReplicaLines, Fields) {
+/// The section of INFO: the fields before the list of replicas, that list, and the fields after it. The lines of
+/// the list get their numbers when all cores are merged.
+pub fn section(env: &Env, report: Report) -> (Fields, Vec<String>, Fields) {
     let (mut fields, master, config) = (Fields::default(), report.master.as_ref(), &env.config().replication);
     add_master(env, master, report.offset, &mut fields);
     let down = master.filter(|master| !master.link.is_up()).map(|master| master.down_since_ms);
@@ -196,14 +197,12 @@ pub fn section(env: &Env, report: Report) -> (Fields, ReplicaLines, Fields) {
         let (offset, lag) = (replica.acked(), lag_s(env, replica));
         format!("ip={ip},port={port},state={state},offset={offset},lag={lag},type=replica")
     });
-    (fields, ReplicaLines(lines.collect()), report.stream)
+    (fields, lines.collect(), report.stream)
 }
 
 /// The link to the master. The fields about a full synchronization are absent at other times.
 fn add_master(env: &Env, master: Option<&MasterReport>, offset: u64, fields: &mut Fields) {
-    let snapshot = master.and_then(|master| {
-        if let Link::ReceivingSnapshot(loading) = master.link { Some(loading) } else { None }
-    });
+    let snapshot = master.and_then(|master| master.link.snapshot());
     let silence = master.map(|master| seconds_since(env, master.heard_ms));
     let is_up = master.map(|master| master.link.is_up());
     fields.first("role", if master.is_some() { "slave" } else { "master" });
@@ -227,22 +226,4 @@ fn seconds_since(env: &Env, ms: u64) -> i64 {
 
 fn lag_s(env: &Env, replica: &Replica) -> u64 {
     if replica.is_online() { replica.lag_s(env.steady_ms()) } else { 0 }
-}
-
-/// The lines about replicas. They get their numbers when they are written, after all cores are merged.
-#[derive(Debug)]
-pub struct ReplicaLines(Vec<String>);
-
-impl ReplicaLines {
-    /// Adds the replicas of another core.
-    pub fn merge(&mut self, other: ReplicaLines) {
-        self.0.extend(other.0);
-    }
-
-    /// Appends the lines.
-    pub fn write(&self, text: &mut String) {
-        for (number, line) in self.0.iter().enumerate() {
-            write_field(text, format_args!("slave{number}"), line);
-        }
-    }
 }

@@ -16,8 +16,9 @@ pub const NODE_CAPABILITY: &str = "node:";
 pub const MEMBER_CAPABILITY: &str = "member:";
 
 /// What a replica says of itself at the end of REPLCONF ACK. Redis and Valkey ignore that.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Readiness {
+    #[default]
     Asynchronous,
     /// It keeps the rules of `synchronous-replication`.
     Synchronous,
@@ -40,9 +41,10 @@ impl Readiness {
 }
 
 /// The state of a replica.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ReplicaState {
     /// It sent REPLCONF, but did not ask for data yet.
+    #[default]
     Handshake,
     /// It waits for a full synchronization to begin, since this time (steady ms).
     Waiting(u64),
@@ -68,7 +70,7 @@ pub struct Filter {
 }
 
 /// A client that sent REPLCONF, SYNC or PSYNC.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Replica {
     /// The core that has its connection.
     pub(super) core: u16,
@@ -123,26 +125,10 @@ impl Replica {
             core: client.session().core,
             index: client.index(),
             id: client.id(),
-            stage: ReplicaState::Handshake,
-            node: None,
-            is_member: false,
-            port: 0,
             ip: ip.trim_matches(['[', ']']).to_owned(),
-            supports_eof_marker: false,
-            supports_new_id: false,
-            acknowledges: false,
-            applies_set_slot: false,
-            is_own_process: false,
-            snapshot_only: false,
-            filter: Filter::default(),
-            cursor: 0,
-            attention: Attention::default(),
-            acked: 0,
-            synced: 0,
-            has_aof: false,
-            readiness: Readiness::Asynchronous,
             last_seen_ms: now_ms,
             arrived_ms: now_ms,
+            ..Replica::default()
         }
     }
 
@@ -359,8 +345,7 @@ impl Replicas {
 
     /// Whether there are replicas, and none of them applies SETSLOT.
     pub(super) fn all_ignore_set_slot(&self) -> bool {
-        self.iter().any(|replica| replica.stage != ReplicaState::Handshake)
-            && !self.iter().any(|replica| replica.applies_set_slot)
+        self.len() > 0 && !self.iter().any(|replica| replica.applies_set_slot)
     }
 
     /// The number of replicas that receive the stream, apply SETSLOT and acknowledge it.

@@ -3,7 +3,7 @@
 use cluster::Cluster;
 use commands::table::Flags;
 use commands::{Error, table};
-use replication::{History, Id};
+use replication::Id;
 use runtime::log::notice;
 
 use crate::client::Clients;
@@ -63,7 +63,11 @@ pub fn diverge(core: &mut Core) {
 pub fn unfollow(core: &mut Core) {
     let Core { env, clients, replication, .. } = core;
     if replication.is_replica() {
-        replication.promote(clients, env.steady_ms());
+        replication.close_link(clients);
+        replication.upstream = None;
+        replication.stream.promote(env.steady_ms());
+        // The replicas reconnect and learn the new ID.
+        replication.disconnect_replicas(clients);
         replication.break_process_history();
         role_changed(core);
     }
@@ -78,15 +82,6 @@ pub(super) fn role_changed(core: &mut Core) {
 }
 
 impl Replication {
-    /// Turns this replica into a master.
-    fn promote(&mut self, clients: &mut Clients, now_ms: u64) {
-        self.close_link(clients);
-        self.upstream = None;
-        self.stream.promote(now_ms);
-        // The replicas reconnect and learn the new ID.
-        self.disconnect_replicas(clients);
-    }
-
     /// The fields of a snapshot that tell its position in the replication stream; none if there is no stream.
     pub fn aux_fields(&self, cluster: &Cluster) -> Vec<(&'static str, Vec<u8>)> {
         // Without them, a replica that has been away for `repl-backlog-ttl` would seem newer than the snapshot.
@@ -101,7 +96,7 @@ impl Replication {
     /// its master for a partial resynchronization. A master starts a new replication ID, and its former replicas can
     /// resume. The caller must then update the recording of commands.
     pub fn restore_position(&mut self, id: Id, offset: u64, cluster: &Cluster, now_ms: u64) {
-        self.stream.restart(History::new(id), offset);
+        self.stream.restart(id, offset);
         if !cluster.myself().is_replica() {
             // Until `continue_as_master`, these data must not pass for newer than those of its replicas.
             self.stream.history.promote(self.stream.id_of_same_generation(), offset);
@@ -137,22 +132,19 @@ impl Replication {
     pub fn role_forbids(&self, env: &Env, flags: Flags, follows_source: bool) -> Option<Error> {
         let config = &env.config().replication;
         let writes = flags & table::WRITE != 0;
-        let Some(upstream) = &self.upstream else {
-            if follows_source {
-                let stale = !config.replica_serve_stale_data
-                    && !self.process.is_link_up()
-                    && flags & table::STALE == 0;
-                return if writes { Some(READ_ONLY) } else { stale.then_some(MASTER_DOWN) };
+        let (is_read_only, is_up) = match &self.upstream {
+            // A replica with writes of its own would not be in sync.
+            Some(it) => {
+                (config.replica_read_only || env.config().ringmaster.synchronous_replication, it.is_up())
             }
-            let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
-            let lacks = wanted > 0 && lag_s > 0 && self.good_replicas() < wanted;
-            return (lacks && writes).then_some(NO_REPLICAS);
+            None if follows_source => (true, self.process.is_link_up()),
+            None => {
+                let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
+                return (writes && wanted > 0 && lag_s > 0 && self.good_replicas() < wanted)
+                    .then_some(NO_REPLICAS);
+            }
         };
-        // A replica with writes of its own would not be in sync.
-        if writes && (config.replica_read_only || env.config().ringmaster.synchronous_replication) {
-            return Some(READ_ONLY);
-        }
-        let stale = !upstream.is_up() && !config.replica_serve_stale_data;
-        (stale && flags & table::STALE == 0).then_some(MASTER_DOWN)
+        let is_stale = !is_up && !config.replica_serve_stale_data && flags & table::STALE == 0;
+        if writes && is_read_only { Some(READ_ONLY) } else { is_stale.then_some(MASTER_DOWN) }
     }
 }

@@ -144,9 +144,9 @@ impl Stream {
     }
 
     /// Restarts the stream at `offset` with an empty backlog.
-    pub(super) fn restart(&mut self, history: History, offset: u64) {
+    pub(super) fn restart(&mut self, id: Id, offset: u64) {
         self.note_generation(self.history.id.generation());
-        self.history = history;
+        self.history = History::new(id);
         self.change_backlog(|backlog| *backlog = Some(Backlog::new(offset)));
     }
 
@@ -156,24 +156,22 @@ impl Stream {
         if self.backlog.is_none() {
             let is_first = self.history.id.generation() == 0;
             let id = if is_first { self.id_of_next_generation() } else { self.id_of_same_generation() };
-            self.restart(History::new(id), self.offset + 1);
+            self.restart(id, self.offset + 1);
             let (id, second) = (self.history.id, self.second_id());
             routine!("Replication backlog created, my new replication IDs are '{id}' and '{second}'");
         }
     }
 
-    /// Frees the backlog if there have been no replicas for more than `ttl_s` seconds, and returns whether it did. The
-    /// replication ID changes too, because without a backlog the offset no longer counts every byte.
-    pub(super) fn free_idle_backlog(&mut self, now_ms: u64, ttl_s: u64) -> bool {
+    /// Frees the backlog if there have been no replicas for more than `ttl_s` seconds. The replication ID
+    /// changes too, because without a backlog the offset no longer counts every byte.
+    pub(super) fn free_idle_backlog(&mut self, now_ms: u64, ttl_s: u64) {
         let idle_s = now_ms.saturating_sub(self.without_replicas_since_ms) / 1000;
-        let is_idle = ttl_s > 0 && idle_s > ttl_s && self.replicas.len() == 0 && self.backlog.is_some();
-        if is_idle {
+        if ttl_s > 0 && idle_s > ttl_s && self.replicas.len() == 0 && self.backlog.is_some() {
             self.offset = self.offset();
             self.change_backlog(|backlog| *backlog = None);
             self.change_id();
             notice!("Replication backlog freed after {ttl_s} seconds without connected replicas.");
         }
-        is_idle
     }
 
     /// Counts the time without replicas from `now_ms` on.
@@ -310,12 +308,8 @@ impl Replication {
             || self.full_sync.is_requested
     }
 
-    /// The memory of the backlogs in bytes. That of the process counts on all cores in equal parts, like all shared memory.
-    pub fn backlog_memory(&self) -> u64 {
-        self.stream.memory() + self.process.backlog_share(0)
-    }
-
     /// Bytes of the backlogs beyond `size`, kept because a replica still has to read them or a value is still borrowed.
+    /// That of the process counts on all cores in equal parts, like all shared memory.
     pub fn excess_backlog(&self, size: u64) -> u64 {
         self.stream.memory().saturating_sub(size) + self.process.backlog_share(size)
     }

@@ -3,7 +3,6 @@
 use std::fs::File;
 
 use commands::table::{READONLY, STALE, WRITE};
-use replication::History;
 
 use super::stream::SyncCounts;
 use super::*;
@@ -41,7 +40,7 @@ fn stream_of(core: &mut Core, replica: u32) -> String {
 fn linked_replica() -> (Core, SessionId) {
     let mut core = Core::for_test();
     follow(&mut core, "127.0.0.1".to_owned(), 1, false);
-    core.replication.stream.restart(History::new(random_id()), 0);
+    core.replication.stream.restart(random_id(), 0);
     let (socket, user) =
         (File::open("/dev/null").unwrap().into(), core.access.users().default_user().clone());
     let master = core.clients.add_master(socket, None, user, 0);

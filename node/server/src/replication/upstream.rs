@@ -48,6 +48,11 @@ impl Link {
     pub fn is_up(self) -> bool {
         matches!(self, Link::Streaming(..) | Link::Following)
     }
+
+    /// The progress of the snapshot, if one is being received.
+    pub(super) fn snapshot(self) -> Option<Loading> {
+        if let Link::ReceivingSnapshot(loading) = self { Some(loading) } else { None }
+    }
 }
 
 /// What INFO and ROLE tell of the master of a core or of the process.
@@ -155,12 +160,6 @@ impl Upstream {
         self.link() == Link::Streaming(client.session())
     }
 
-    /// Whether this node's data count as the master's. They do not while a snapshot is about to replace them: then
-    /// CLUSTER SLOTS does not send clients here.
-    pub fn has_master_data(&self) -> bool {
-        self.lineage == Lineage::Prefix && !matches!(self.link(), Link::ReceivingSnapshot(..))
-    }
-
     /// What the cluster is told of the data at `offset`. Diverged data rank behind those of any other replica, but before a
     /// master that has lost its own.
     pub(super) fn announced_offset(&self, offset: u64) -> u64 {
@@ -186,17 +185,13 @@ impl Replication {
 
     /// The progress of the master's snapshot, if one is being received.
     pub fn incoming_snapshot(&self) -> Option<Loading> {
-        match self.upstream.as_ref()?.link() {
-            Link::ReceivingSnapshot(loading) => Some(loading),
-            _ => None,
-        }
+        self.upstream.as_ref()?.link().snapshot()
     }
 
     /// Whether this replica follows its master's stream, or did until the link broke and still has that data.
     pub fn has_been_in_sync(&self) -> bool {
-        self.upstream
-            .as_ref()
-            .is_some_and(|up| up.is_up() || (up.last_seen_ms() != 0 && up.has_master_data()))
+        let has_data = |up: &Upstream| up.lineage == Lineage::Prefix && up.link().snapshot().is_none();
+        self.upstream.as_ref().is_some_and(|up| up.is_up() || up.last_seen_ms() != 0 && has_data(up))
     }
 
     /// Closes the link, or stops the attempt to connect.

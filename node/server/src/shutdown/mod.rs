@@ -72,7 +72,7 @@ fn take_step(core: &mut Core) {
             if saves {
                 core.saves.schedule();
             }
-            if is_stored || plan.has(flag::FORCE) {
+            if is_stored {
                 report_stored(core, plan);
             }
             if !saves {

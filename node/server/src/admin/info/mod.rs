@@ -28,10 +28,9 @@ use crate::client::connection::Client;
 use crate::connections::info::ClientTotals;
 use crate::core::Core;
 use crate::keyspace::info::{DatabaseSizes, KeySizes};
-use crate::replication::info::ReplicaLines;
-use crate::telemetry::Fields;
 use crate::telemetry::info::{ErrorCounts, write_commands, write_latencies};
 use crate::telemetry::stats::{ByCommand, merge_commands};
+use crate::telemetry::{Fields, write_field};
 use crate::{cluster_node, connections, replication, storage};
 
 /// A section of INFO.
@@ -95,7 +94,7 @@ const SECTIONS: &[(Section, &str, ShownWhen)] = &[
 /// A part of a section: fields, or lines that depend on the data.
 enum Part {
     Fields(Fields),
-    Replicas(ReplicaLines),
+    Replicas(Vec<String>),
     Commands(ByCommand),
     Latencies(ByCommand),
     Errors(ErrorCounts),
@@ -246,7 +245,7 @@ impl Part {
                 merge_commands(own, more)
             }
             (Part::Fields(own), Part::Fields(more)) => own.merge(more),
-            (Part::Replicas(own), Part::Replicas(more)) => own.merge(more),
+            (Part::Replicas(own), Part::Replicas(more)) => own.extend(more),
             (Part::Errors(own), Part::Errors(more)) => own.merge(more),
             (Part::Verdicts(own), Part::Verdicts(more)) => own.merge(more),
             (Part::Databases(own), Part::Databases(more)) => own.merge(more),
@@ -260,7 +259,9 @@ impl Part {
             Part::Commands(commands) => write_commands(commands, text),
             Part::Latencies(commands) => write_latencies(commands, percentiles, text),
             Part::Fields(fields) => fields.write(text),
-            Part::Replicas(replicas) => replicas.write(text),
+            Part::Replicas(lines) => {
+                (0..).zip(lines).for_each(|(at, line)| write_field(text, format_args!("slave{at}"), line))
+            }
             Part::Errors(errors) => errors.write(text),
             Part::Verdicts(verdicts) => verdicts.write(text),
             Part::Databases(databases) => databases.write(text),

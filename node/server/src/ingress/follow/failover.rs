@@ -41,7 +41,9 @@ pub fn fail_over(core: &mut Core, plan: Option<FailoverPlan>) -> CommandResult {
 
 /// Writes are paused in every state but the last.
 fn set_state(core: &mut Core, state: Option<Failover>) {
-    core.on_cores(&core.all_cores(), |core| pause_for_replica(core, state.is_some()));
+    core.on_cores(&core.all_cores(), |core| {
+        core.set_pause(PauseReason::ProcessFailover, state.map(|_| PauseScope::Writes))
+    });
     core.replication.change_process(|shared| shared.set_failover(state));
 }
 
@@ -99,16 +101,4 @@ pub(super) async fn end_failover(core: &RefCell<Core>, has_succeeded: bool) {
         Some(())
     })
     .await
-}
-
-/// Begins or ends the pause of writes for FAILOVER.
-fn pause_for_replica(core: &mut Core, is_paused: bool) {
-    if is_paused {
-        core.pause.start(PauseReason::ProcessFailover, i64::MAX as u64, PauseScope::Writes);
-    } else {
-        core.pause.stop(PauseReason::ProcessFailover);
-        core.resume_paused();
-    }
-    core.update_expired_keys_mode();
-    core.publish_obstacles();
 }

@@ -18,7 +18,7 @@ use base::SLOT_COUNT;
 use cluster::{Cluster, Node};
 use commands::{CommandResult, Error};
 use config::Config;
-use replication::{History, Id};
+use replication::Id;
 use resp::Segment;
 use runtime::log::notice;
 use socket2::Socket;
@@ -431,7 +431,7 @@ impl Shared {
     pub fn restart(&mut self, place: Option<(Id, u64)>, db: DbIndex) {
         let (id, offset) = place.unwrap_or_else(|| (random_id(), 0));
         self.stream.replicas.drop_all();
-        self.stream.restart(History::new(id), offset);
+        self.stream.restart(id, offset);
         self.points.end_series();
         self.stream.db = db;
     }

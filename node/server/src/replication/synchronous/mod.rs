@@ -41,7 +41,7 @@ pub struct Synchronous {
     rounds: Rounds,
     joining: Joining,
     /// The number of replicas in the set.
-    members: u32,
+    pub(super) members: u32,
     /// The voters have accepted that no replica can replace this master.
     is_alone: bool,
     next_review_ms: u64,
@@ -55,11 +55,6 @@ pub struct Synchronous {
 }
 
 impl Synchronous {
-    /// The number of in-sync replicas.
-    pub(super) fn members(&self) -> u32 {
-        self.members
-    }
-
     /// The offset that all awaited replicas have. `None` while one is missing, or no set is accepted.
     fn least_acked(&self, cluster: &Cluster, replicas: &Replicas) -> Option<u64> {
         let acked =
@@ -171,7 +166,7 @@ fn advance_confirmation(core: &mut Core) {
     if !has_too_few {
         take_acknowledgements(core, &mut state, now);
     }
-    let is_cut_off = state.rounds.overdue(2 * confirmation_timeout_ms(&core.env).max(SILENCE_MS)).is_some();
+    let is_cut_off = state.rounds.is_cut_off(confirmation_timeout_ms(&core.env));
     if std::mem::replace(&mut state.is_cut_off, is_cut_off) != is_cut_off {
         if is_cut_off {
             warning!(
@@ -248,7 +243,7 @@ fn ask_for_confirmation(core: &mut Core, state: &mut Synchronous, tells_of_keys:
 /// Updates the set. Returns whether it has just become smaller than `min-replicas-to-write`.
 fn review_in_sync_set(core: &mut Core, state: &mut Synchronous, now: u64) -> bool {
     let review = Review {
-        cluster: &mut core.cluster,
+        cluster: &core.cluster,
         replicas: core.replication.replicas(),
         offset: core.replication.offset(),
         overdue: state.rounds.overdue(confirmation_timeout_ms(&core.env)),

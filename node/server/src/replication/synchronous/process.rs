@@ -213,7 +213,7 @@ impl Shared {
         });
         self.confirm(now);
         let Some(state) = &mut self.confirmation else { return false };
-        state.is_cut_off = state.rounds.overdue(2 * timeout.max(SILENCE_MS)).is_some();
+        state.is_cut_off = state.rounds.is_cut_off(timeout);
         if state.is_cut_off && !before.2 {
             warning!(
                 "Neither the in-sync replicas nor a majority of the group answer. Refusing commands on keys."

@@ -109,6 +109,11 @@ impl Rounds {
         !self.pending.is_empty()
     }
 
+    /// Whether a round has waited so long that the voters cannot have accepted the removal of a late replica either.
+    pub(super) fn is_cut_off(&self, timeout_ms: u64) -> bool {
+        self.overdue(2 * timeout_ms.max(SILENCE_MS)).is_some()
+    }
+
     /// The offset of the oldest round, if that has waited for more than `ms`.
     pub(super) fn overdue(&self, ms: u64) -> Option<u64> {
         self.pending.front().filter(|round| self.running_ms - round.began > ms).map(|round| round.offset)
