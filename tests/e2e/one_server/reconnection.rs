@@ -84,14 +84,20 @@ fn a_command_that_fails_on_a_replica_of_the_process_ends_it_if_that_is_configure
         [("ignore", DIVERGE), ("panic-on-replicas", DIVERGE), ("panic", "SELECT 2;INCR a")]
     {
         let master = Server::start(1, &[]);
-        let mut replica = Server::start(2, &["--propagation-error-behavior", behavior, "--databases", "2"]);
+        let options = ["--propagation-error-behavior", behavior, "--databases", "2", "--appendonly", "yes"];
+        let mut replica = Server::start(2, &options);
         let (mut writer, mut reader) = (master.client(), follow(replica.ingress, master.ingress));
-        expect(&mut writer, &format!("SET a text;{lines}"), ":1");
+        expect(&mut writer, &format!("SET a text;WAITAOF 0 1 0;{lines}"), ":1");
         if behavior == "ignore" {
             wait_until("it has synchronized again", || reader.line("TYPE a").text() == "list");
         } else {
             wait_until("it gives up", || replica.process.log().contains("This replica panicked"));
             assert!(!replica.process.wait_for_end());
+            expect(&mut writer, "FLUSHALL;SELECT 0;SADD a x", ":1");
+            replica.process.restart(&[]).unwrap();
+            replica.wait_until_ready();
+            let mut reader = follow(replica.ingress, master.ingress);
+            wait_until("it has synchronized again", || reader.line("TYPE a").text() == "set");
         }
     }
 }

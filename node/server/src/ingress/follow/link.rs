@@ -6,7 +6,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use config::AppendFsync;
+use config::{AppendFsync, PropagationError};
 use replication::{ReplicaInfo, SyncReply};
 use runtime::executor;
 
@@ -21,7 +21,7 @@ use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{
     Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command, panic_if_configured,
 };
-use crate::storage::{StagedLoad, record_applied};
+use crate::storage::{StagedLoad, record_applied, secure_aofs};
 
 /// Bytes per read and core. The cores are held while their commands of one read run.
 const READ_BYTES: usize = 64 * 1024;
@@ -123,21 +123,25 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
     let (core, mut acks, mut last_writer) = (task.core(), Acks::default(), None);
     let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
     task.report(Link::Following)?;
-    let on_error = |core: &Core, why: &str| panic_if_configured(&core.env, &format!("because {why}"));
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
         while let (bytes @ [_, ..], db) = commands.complete_bytes() {
+            let mut failure = None;
             let run = |core: &mut Core| {
                 let outcome = apply(core, &commands, &mut last_writer)?;
-                Some(outcome.inspect_err(|failure| on_error(core, &failure.why)).map_err(Ended::from))
+                Some(outcome.inspect_err(|it| failure = Some(it.why.clone())).map_err(Ended::from))
             };
-            change_keys(task, run, |shared| shared.relay(bytes, db)).await?;
+            let outcome = change_keys(task, run, |shared| shared.relay(bytes, db)).await;
+            if let Some(why) = failure {
+                exit_if_configured(core, &why).await;
+            }
+            outcome?;
             if commands.remove_complete() {
                 executor::yield_now().await;
             }
         }
         if let Some(why) = commands.error.take() {
-            on_error(&core.borrow(), &why);
+            exit_if_configured(core, &why).await;
             return Err(Ended::Unusable(why));
         }
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
@@ -157,6 +161,19 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
         }
         connection.read_within(acks.time_to_next()).await.transpose()?;
     }
+}
+
+/// Applies `propagation-error-behavior` to a command of the master that has failed.
+async fn exit_if_configured(core: &RefCell<Core>, why: &str) {
+    if core.borrow().env.config().replication.propagation_error_behavior == PropagationError::Ignore {
+        return;
+    }
+    // The AOFs must forget their offset first, or each start would resume there and meet the same command.
+    core.borrow_mut().propagation.journal_mut().set_diverged(true);
+    executor::yield_now().await;
+    let start = Instant::now();
+    secure_aofs(core, |_| start.elapsed() < INTERVAL).await;
+    panic_if_configured(&core.borrow().env, &format!("because {why}"));
 }
 
 /// Whether the replies of the master may wait for the acknowledgements.
