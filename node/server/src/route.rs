@@ -325,6 +325,12 @@ pub fn core_of_node(cluster: &Cluster, node: NodeIndex) -> Option<u16> {
     cluster.node(node)?.core
 }
 
+/// The core of this process that `route` names, and whether it takes ASKING.
+pub fn sibling_of(cluster: &Cluster, route: &Route) -> Option<(u16, bool)> {
+    let (Route::Node(node) | Route::Ask(node)) = route else { return None };
+    Some((core_of_node(cluster, *node)?, matches!(route, Route::Ask(_))))
+}
+
 /// Whether MIGRATE is moving the keys of `slot` to another core of this process.
 pub fn migrates_to_sibling(cluster: &Cluster, slot: Slot) -> bool {
     cluster.migrating_to(slot).is_some_and(|node| core_of_node(cluster, node).is_some())

@@ -32,11 +32,3 @@ pub use moving::{adopt_wait, confirm_wait, end_hopeless_waits, end_unwanted_wait
 pub use restore_offload::{is_restore, offload_restore};
 pub use serve::{block_client, rerun_blocked, serve_local_waiters, time_out_blocked};
 pub use unblock::{UNBLOCKED, WaitResult, abandon_wait, end_all_waits, finish_blocked, unblock};
-
-/// What slot migration does with a slot at this core.
-pub struct SlotTransfer {
-    /// Keys of the slot are being sent to another node.
-    pub is_sending: bool,
-    /// The slot is being received from another node.
-    pub is_importing: bool,
-}

@@ -9,7 +9,7 @@ use cluster::{NodeIndex, Owner};
 use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
-use crate::blocking::{Blocked, SlotTransfer, offload_restore, unblock};
+use crate::blocking::{Blocked, offload_restore, unblock};
 use crate::client::reply_queue::ReplyEntry;
 use crate::core::Core;
 use crate::core::message::Message;
@@ -117,7 +117,7 @@ pub fn end_hopeless_waits(core: &mut Core) {
 
 /// The same for one wait, unless it can go on at a sibling.
 fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
-    let is_importing = core.slot_transfer(slot).is_importing;
+    let is_importing = core.migration.is_importing(slot);
     let may_read_replica = ingress_reads_replicas(&core.env, &core.cluster);
     let Core { clients, cluster, blocked, .. } = core;
     if is_importing && cluster.myself().is_master() {
@@ -138,15 +138,6 @@ fn end_wait_if_hopeless(core: &mut Core, session: SessionId, slot: Slot) {
         _ => {
             probe::mark(Mark::BlockedClientIsTurnedAway);
             cancel_blocked(core, session, Some(&error));
-        }
-    }
-}
-
-impl Core {
-    pub fn slot_transfer(&self, slot: Slot) -> SlotTransfer {
-        SlotTransfer {
-            is_sending: self.migration.holds_writes_in(slot),
-            is_importing: self.migration.is_importing(slot),
         }
     }
 }

@@ -96,13 +96,12 @@ fn finish_restore(core: &mut Core, session: SessionId, payload: &Bytes, decoded:
 fn rerun_or_redirect(core: &mut Core, session: SessionId) {
     let transport = core.clients.of(session).map(Client::transport).unwrap_or_default();
     let Some(wait) = core.blocked.get(session) else { return };
-    let (slot, words): (_, Vec<&[u8]>) = (wait.slot, wait.args.iter().map(|arg| &arg[..]).collect());
+    let slot = wait.slot;
     // The command would not be waiting without ASKING, if ASKING was needed.
     let route_flags = RouteFlags { asking: true, transport, ..RouteFlags::default() };
-    match core.route(wait.command, &Args::new(&words), wait.context.db, slot, route_flags) {
-        route if route == Route::Here || core.slot_transfer(slot).is_importing => {
-            rerun_blocked(core, session)
-        }
+    let route = core.route(wait.command, &Args::new(&wait.words()), wait.context.db, slot, route_flags);
+    match route {
+        route if route == Route::Here || core.migration.is_importing(slot) => rerun_blocked(core, session),
         Route::Node(node) | Route::Ask(node) if pass_wait(core, session, node) => {}
         route => {
             let error = route::refusal(route, &core.cluster, slot, transport);

@@ -82,7 +82,7 @@ fn serve_in_order(core: &mut Core) -> bool {
 
 /// Whether a blocked command must not run now: its slot is being migrated, it is paused, or a script is suspended.
 pub(super) fn is_held_back(core: &Core, wait: &Blocked) -> bool {
-    admission::check_owner(core, Demand::resumed(wait.command), core.slot_transfer(wait.slot).is_sending)
+    admission::check_owner(core, Demand::resumed(wait.command), core.migration.holds_writes_in(wait.slot))
         .is_err()
 }
 
@@ -94,9 +94,7 @@ pub fn rerun_blocked(core: &mut Core, session: SessionId) {
 /// Runs `work` for a blocked command. A large RESTORE of a slot migration runs like the other commands of its source.
 pub(super) fn as_sender_of<R>(core: &mut Core, session: SessionId, work: impl FnOnce(&mut Core) -> R) -> R {
     match core.blocked.get(session).filter(|wait| wait.payload().is_some()).map(|wait| wait.slot) {
-        Some(slot) if core.slot_transfer(slot).is_importing => {
-            with_expired_keys(core, ExpiredKeys::Keep, work)
-        }
+        Some(slot) if core.migration.is_importing(slot) => with_expired_keys(core, ExpiredKeys::Keep, work),
         _ => work(core),
     }
 }

@@ -4,7 +4,6 @@ use commands::Error;
 use resp::Reply;
 
 use crate::blocking::{Blocked, WaitClaim};
-use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::core::Core;
@@ -127,20 +126,18 @@ pub fn remove_blocked(core: &mut Core, session: SessionId) -> Option<Blocked> {
     core.blocked.remove(session)
 }
 
-/// Gives a client of this core the reply of its blocked command, and lets it continue. `counts`: the command has
-/// run. `write_offset` is the replication offset now.
-pub fn resume_client(
-    clients: &mut Clients,
+/// Gives a client of this core the reply of its blocked command, and lets it continue.
+fn resume_client(
+    Core { clients, replication, .. }: &mut Core,
     session: SessionId,
     reply: &Reply,
     counts: bool,
-    write_offset: u64,
 ) {
     // The client is in the table, because only the one whose command is running is taken out, and that one is not
     // blocked.
     let Some(client) = clients.of_mut(session) else { return };
     client.count_commands(u64::from(counts));
-    client.set_write_offset(write_offset);
+    client.set_write_offset(replication.offset());
     // A node that sends slots gets no replies.
     if client.end_wait() && !client.is_importing() {
         client.reply_mut().append(reply);
@@ -153,13 +150,12 @@ impl Core {
     /// Sends the reply of a blocked command to its client, on this core or another, and lets the client continue.
     /// `counts`: the command has run. For the copy of a wait, the client's core ends the wait when it gets the reply.
     pub fn send_blocked_reply(&mut self, context: ExecContext, reply: &Reply, counts: bool) {
-        let offset = self.replication.offset();
         match context.reply_seq {
             Some(reply_seq) => ingress::answer(self, context.session, reply_seq, reply),
             None if context.session.core != self.env.index() => {
                 ingress::end_wait(self, context.session, reply)
             }
-            None => resume_client(&mut self.clients, context.session, reply, counts, offset),
+            None => resume_client(self, context.session, reply, counts),
         }
     }
 }

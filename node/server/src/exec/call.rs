@@ -16,6 +16,27 @@ use crate::telemetry::CommandRun;
 use crate::{blocking, ingress, route, tracking, writes};
 
 impl Core {
+    /// Counts a server command that began at `start`, without its reply.
+    pub fn count_call(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
+        let is_nested = self.propagation.batch().depth() > 0;
+        self.telemetry.count_command(&self.env, CommandRun { command, args, start, failed, is_nested });
+    }
+
+    /// The same with a reply of this `len`.
+    #[inline]
+    pub fn count_server_command(
+        &mut self,
+        command: CommandRef,
+        args: &Args<'_>,
+        start: TscInstant,
+        failed: bool,
+        len: usize,
+    ) {
+        let run =
+            CommandRun { command, args, start, failed, is_nested: self.propagation.batch().depth() > 0 };
+        self.telemetry.count_server_command(&self.env, run, len, self.scripting.is_running());
+    }
+
     /// Applies the effects of the last command: statistics, key events, flushes, and blocking its client.
     #[inline(always)]
     fn apply_effects(
@@ -141,19 +162,7 @@ impl Core {
                 let outcome = ingress::run_server_command(self, client, kind, command, args, context);
                 if was_suspended || !self.scripting.is_suspended() {
                     let bytes_out = client.reply().len().saturating_sub(before);
-                    let run = CommandRun {
-                        command,
-                        args,
-                        start,
-                        failed: outcome.is_err(),
-                        is_nested: self.propagation.batch().depth() > 0,
-                    };
-                    self.telemetry.count_server_command(
-                        &self.env,
-                        run,
-                        bytes_out,
-                        self.scripting.is_running(),
-                    );
+                    self.count_server_command(command, args, start, outcome.is_err(), bytes_out);
                 }
                 outcome
             }

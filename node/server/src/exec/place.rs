@@ -1,7 +1,6 @@
 //! Decides where a request or a transaction runs, and whether that core may take it now.
 
 use base::Slot;
-use cluster::Cluster;
 use commands::table::CommandRef;
 use commands::{Args, Error, table};
 use store::DbIndex;
@@ -81,15 +80,9 @@ pub fn place_request(
         Route::Ask(_) if core.migration.holds_command(Some(slot), command, args, flags) => {}
         // EXEC decides. The client would take all keys to the target, which may have only a copy of the others.
         Route::Ask(_) if client.in_multi() && core.migration.may_leave_copies(&core.cluster, slot) => {}
-        elsewhere => match sibling_of(&core.cluster, client, &elsewhere) {
+        elsewhere => match route::sibling_of(&core.cluster, &elsewhere).filter(|_| is_ingress) {
             Some(_) if stays => {}
-            Some(core_index) => {
-                return Ok(Place::Sibling {
-                    core: core_index,
-                    slot,
-                    asking: matches!(elsewhere, Route::Ask(_)),
-                });
-            }
+            Some((core, asking)) => return Ok(Place::Sibling { core, slot, asking }),
             None => {
                 return Err(route::refusal(elsewhere, &core.cluster, slot, route_flags.transport));
             }
@@ -122,14 +115,6 @@ pub fn check_place(
             check_sender(core, demand.flags)?;
             if place.slot().is_some_and(is_moving) { Err(Obstacle::Later) } else { Ok(()) }
         }
-    }
-}
-
-/// The sibling core to which a command of an ingress client is forwarded, if any.
-fn sibling_of(cluster: &Cluster, client: &Client, route: &Route) -> Option<u16> {
-    match route {
-        Route::Node(node) | Route::Ask(node) if client.is_ingress() => route::core_of_node(cluster, *node),
-        _ => None,
     }
 }
 

@@ -32,11 +32,7 @@ fn refused(error: impl ToString) -> Error {
 
 /// Within a cross-core transaction: runs `job` on the first core.
 fn on_first(core: &mut Core, job: impl Fn(&mut Core) -> CommandResult + Sync) -> CommandResult {
-    let outcome = core.on_core(0, |core| {
-        let outcome = job(core);
-        Parcel::new(|| outcome.clone())
-    });
-    outcome.open()
+    core.on_core(0, |core| Parcel::copy_of(job(core))).open()
 }
 
 fn formed(core: &mut Core) -> Result<&mut Cluster, Error> {

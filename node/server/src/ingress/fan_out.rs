@@ -25,7 +25,7 @@ use crate::coordinator::{CoreSet, Cores};
 use crate::core::Core;
 use crate::exec::server_commands::run_call;
 use crate::ingress::forward::{core_of_slot, header_of, send_request};
-use crate::ingress::{answers, count_call, each_slot};
+use crate::ingress::{answers, each_slot};
 use crate::mesh::frame::{Kind, Words};
 use crate::process::env::Env;
 use crate::process::session::SessionId;
@@ -125,11 +125,19 @@ pub(super) fn run_on_process(
     let mut outcome = Ok(());
     match plan {
         Plan::Report => outcome = collect_reports(core, client, command, args),
-        Plan::SlotOwner(index) => run_at_slot_owner(core, args.get(index), client, command, args),
+        Plan::SlotOwner(index) => {
+            // Without an owner, the command runs here and replies with the error.
+            let owner = owner_of_number(core, client, args.get(index)).unwrap_or(core.env.index());
+            run_parts(core, client, command, args, &[owner], ReplyEntry::Pending)
+        }
         Plan::EachSlot => outcome = each_slot::send_parts(core, client, command, args),
-        Plan::Parts(merge) => gather_parts(core, client, command, args, merge),
+        Plan::Parts(merge) => {
+            let cores = cores_of_parts(core, command, args);
+            let gather = Box::new(PartialReply::new(merge, cores.len()));
+            run_parts(core, client, command, args, &cores, ReplyEntry::Gather(gather))
+        }
     }
-    count_call(core, command, args, start, outcome.is_err());
+    core.count_call(command, args, start, outcome.is_err());
     core.telemetry.set_log_client(noted, client.peer(), client.name());
     if command.has_rule(table::BEFORE_LATER) {
         client.await_sibling();
@@ -139,36 +147,45 @@ pub(super) fn run_on_process(
     outcome
 }
 
-/// Runs a command on the cores that it needs, and merges the replies.
-fn gather_parts(
+/// This core, and the siblings that a command needs.
+fn cores_of_parts(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Cores {
+    let (mut cores, now_ms) = (core.all_cores(), core.env.steady_ms());
+    match command.run {
+        Run::Server(ServerCommand::Ping) => {
+            cores.retain(|one| *one == core.env.index() || core.mesh.pulses().is_late(*one, now_ms))
+        }
+        Run::Server(ServerCommand::PubsubNumsub | ServerCommand::PubsubShardnumsub) => {
+            let needed: CoreSet =
+                args[2..].iter().flat_map(|channel| core.shared.subscribers(channel)).collect();
+            cores.retain(|one| *one == core.env.index() || needed.contains(*one))
+        }
+        _ => {}
+    }
+    cores
+}
+
+/// The sibling that owns the slot with this `number`.
+fn owner_of_number(core: &Core, client: &Client, number: Option<&&[u8]>) -> Option<u16> {
+    let slot = Slot::new(parse_integer(number?)?.try_into().ok()?)?;
+    core_of_slot(&core.cluster, client, slot).ok()?
+}
+
+/// Runs a command on `cores`, whose replies go to this `entry`.
+fn run_parts(
     core: &mut Core,
     client: &mut Client,
     command: CommandRef,
     args: &Args<'_>,
-    merge: ReplyMerge,
+    cores: &[u16],
+    entry: ReplyEntry,
 ) {
-    let (cores, own, now_ms) = (core.mesh.cores() as u16, core.env.index(), core.env.steady_ms());
-    let needed: CoreSet = match command.run {
-        Run::Server(ServerCommand::Ping) => {
-            (0..cores).filter(|core_index| core.mesh.pulses().is_late(*core_index, now_ms)).collect()
-        }
-        Run::Server(ServerCommand::PubsubNumsub | ServerCommand::PubsubShardnumsub) => {
-            args[2..].iter().flat_map(|channel| core.shared.subscribers(channel)).collect()
-        }
-        _ => CoreSet::ALL,
-    };
-    let siblings: Cores = (0..cores).filter(|one| *one != own && needed.contains(*one)).collect();
-    let gather = PartialReply::new(merge, 1 + siblings.len());
-    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Gather(Box::new(gather)));
+    let (own, reply_seq) = (core.env.index(), core.clients.reserve_reply(client, entry));
     let header = header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq);
-    siblings.into_iter().for_each(|sibling| send_request(core, &header, args, sibling));
-    run_part(core, client, command, args, reply_seq);
-}
-
-/// Runs this core's part of a server command and stores the reply.
-fn run_part(core: &mut Core, client: &mut Client, command: CommandRef, args: &Args<'_>, reply_seq: u32) {
-    let part = reply_of_part(core, client, command, args, (client.session(), reply_seq));
-    client.store_part(reply_seq, &part);
+    cores.iter().filter(|one| **one != own).for_each(|sibling| send_request(core, &header, args, *sibling));
+    if cores.contains(&own) {
+        let part = reply_of_part(core, client, command, args, (client.session(), reply_seq));
+        client.store_part(reply_seq, &part);
+    }
 }
 
 /// Like [`run_server_part`], but keeps the reply or the error apart from the other replies of the client.
@@ -202,30 +219,6 @@ pub(super) fn run_server_part(
 ) -> CommandResult {
     let Run::Server(kind) = command.run else { unreachable!("only server commands have parts") };
     run_call(core, &mut Call { client, kind, command, args, may_block: false, part: Some(place) })
-}
-
-/// Runs a command on the core that owns the slot with this number. If there is none, the command runs here and replies
-/// with the error.
-fn run_at_slot_owner(
-    core: &mut Core,
-    number: Option<&&[u8]>,
-    client: &mut Client,
-    command: CommandRef,
-    args: &Args<'_>,
-) {
-    let number = number.and_then(|word| parse_integer(word)).and_then(|number| u16::try_from(number).ok());
-    let core_index =
-        number.and_then(Slot::new).and_then(|slot| core_of_slot(&core.cluster, client, slot).ok().flatten());
-    let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
-    match core_index {
-        Some(core_index) => send_request(
-            core,
-            &header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq),
-            args,
-            core_index,
-        ),
-        None => run_part(core, client, command, args, reply_seq),
-    }
 }
 
 /// The part of a report that the core of its client has.

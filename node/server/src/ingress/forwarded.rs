@@ -28,7 +28,6 @@ use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
 use crate::scripts::{Caller, with_internal_client};
-use crate::telemetry::CommandRun;
 use crate::writes::watch_key;
 use crate::{scripts, tracking};
 
@@ -284,11 +283,8 @@ fn route_flags_of(header: &Header) -> RouteFlags {
 }
 
 fn next_hop_of(cluster: &Cluster, header: &Header, route: Route) -> Result<Hop, Obstacle> {
-    let hop = match route {
-        Route::Node(node) => route::core_of_node(cluster, node).map(|core| (core, header.kind)),
-        Route::Ask(node) => route::core_of_node(cluster, node).map(|core| (core, Kind::Asking)),
-        Route::Here | Route::Refuse(_) => None,
-    };
+    let kind = |asking| if asking { Kind::Asking } else { header.kind };
+    let hop = route::sibling_of(cluster, &route).map(|(core, asking)| (core, kind(asking)));
     hop.filter(|_| header.hops < HOPS_MAX).ok_or_else(|| {
         Obstacle::Route(route::refusal(route, cluster, header.slot, ClientTransport::default()))
     })
@@ -346,14 +342,7 @@ fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Repl
             };
             let outcome = scripts::run_script(core, caller, command, args, reply);
             if was_suspended || !core.scripting.is_suspended() {
-                let is_nested = core.propagation.batch().depth() > 0;
-                let run = CommandRun { command, args, start, failed: outcome.is_err(), is_nested };
-                core.telemetry.count_server_command(
-                    &core.env,
-                    run,
-                    reply.len() - before,
-                    core.scripting.is_running(),
-                );
+                core.count_server_command(command, args, start, outcome.is_err(), reply.len() - before);
             }
             outcome
         }

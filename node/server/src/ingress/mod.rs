@@ -39,8 +39,6 @@ use std::collections::BTreeMap;
 
 pub use answers::{answer, end_wait, take_replies};
 use bytes::Bytes;
-use commands::Args;
-use commands::table::CommandRef;
 pub use cross_core::{
     admit_across_cores, check_script_write, cores_of_command, finish_cross_core, has_copies, open_request,
     rerun_cross_core_wait, run_data_across_cores, run_server_command,
@@ -53,17 +51,14 @@ pub use log_order::{order_command, resume_settled};
 pub use queued::{run_pieces, submit_pipelines};
 pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;
-use runtime::clock::TscInstant;
 pub use slot_scripts::{finish_script, request_confirmations};
 pub use watch::watch_on_process;
 
 use crate::coordinator::Cores;
-use crate::core::Core;
 use crate::ingress::lent_replies::{LentReplies, LentReply};
 use crate::ingress::queued::{Backlogs, Outbox};
 use crate::mesh::frame::Header;
 use crate::process::session::SessionId;
-use crate::telemetry::CommandRun;
 
 /// What a core keeps for requests and replies between it and its siblings.
 #[derive(Default)]
@@ -107,10 +102,4 @@ impl Ingress {
     pub fn borrow_reply(&mut self, session: SessionId, reply_seq: u32, lent: LentReply) {
         self.lent_replies.borrow(session, reply_seq, lent);
     }
-}
-
-/// Counts a server command that began at `start`.
-fn count_call(core: &mut Core, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-    let is_nested = core.propagation.batch().depth() > 0;
-    core.telemetry.count_command(&core.env, CommandRun { command, args, start, failed, is_nested });
 }

@@ -48,7 +48,7 @@ pub enum Kind {
 }
 
 /// The header of a request.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     pub kind: Kind,
     /// The protocol version of the reply.
@@ -108,27 +108,6 @@ pub enum InvalidationKind {
     All = 5,
 }
 
-/// Flag in a request's second byte: the reply uses RESP3.
-const RESP3: u8 = 1;
-
-/// Flag for [`Header::tracks`].
-const TRACKS: u8 = 2;
-
-/// Flag for [`Header::counts`].
-const COUNTS: u8 = 4;
-
-/// Flag for [`Header::no_touch`].
-const NO_TOUCH: u8 = 8;
-
-/// Flag for a [`Header::warrant`].
-const CONFINED: u8 = 16;
-
-/// Flag for [`Header::may_refuse`].
-const MAY_REFUSE: u8 = 32;
-
-/// Flag for [`Header::is_limited`].
-const LIMITED: u8 = 64;
-
 /// Marks an invalidation. The bit is free because generations of sessions have 24 bits.
 const IS_INVALIDATION: u32 = 1 << 31;
 
@@ -169,16 +148,10 @@ pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
 pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     let mut fixed = [0u8; FIXED_LEN];
     fixed[0] = header.kind as u8;
-    let flags = [
-        (header.proto == Proto::Resp3, RESP3),
-        (header.tracks, TRACKS),
-        (header.counts, COUNTS),
-        (header.no_touch, NO_TOUCH),
-        (header.is_limited, LIMITED),
-        (header.warrant.is_some(), CONFINED),
-        (header.may_refuse, MAY_REFUSE),
-    ];
-    fixed[1] = flags.into_iter().map(|(is_set, flag)| u8::from(is_set) * flag).sum();
+    let Header { tracks, counts, no_touch, may_refuse, is_limited, .. } = *header;
+    let (is_resp3, is_confined) = (header.proto == Proto::Resp3, header.warrant.is_some());
+    let flags = [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited];
+    fixed[1] = (0..).zip(flags).map(|(bit, is_set)| u8::from(is_set) << bit).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
     fixed[4..6].copy_from_slice(&header.slot.number().to_le_bytes());
     fixed[6..10].copy_from_slice(&(args.len() as u32).to_le_bytes());
@@ -240,7 +213,8 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         7 => Kind::Report,
         _ => Kind::Forget,
     };
-    let flags = fixed[1];
+    let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited] =
+        std::array::from_fn(|bit| fixed[1] >> bit & 1 != 0);
     let session = SessionId {
         core: u16::from_le_bytes(number(fixed, 26)),
         index: u32::from_le_bytes(number(fixed, 10)),
@@ -250,18 +224,18 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
     words.extend((0..u32::from_le_bytes(number(fixed, 6))).map(|_| take_bytes(rest)));
     Header {
         kind,
-        proto: if flags & RESP3 != 0 { Proto::Resp3 } else { Proto::Resp2 },
+        proto: if is_resp3 { Proto::Resp3 } else { Proto::Resp2 },
         command: u16::from_le_bytes(number(fixed, 2)),
         slot: slot_in(fixed),
         session,
         reply_seq: u32::from_le_bytes(number(fixed, 18)),
         user: UserId::new(u32::from_le_bytes(number(fixed, 22))).expect("a sibling sends users"),
-        tracks: flags & TRACKS != 0,
-        counts: flags & COUNTS != 0,
-        may_refuse: flags & MAY_REFUSE != 0,
-        warrant: (flags & CONFINED != 0).then(|| u32::from_le_bytes(number(fixed, 35))),
-        no_touch: flags & NO_TOUCH != 0,
-        is_limited: flags & LIMITED != 0,
+        tracks,
+        counts,
+        may_refuse,
+        warrant: is_confined.then(|| u32::from_le_bytes(number(fixed, 35))),
+        no_touch,
+        is_limited,
         hops: fixed[28],
         step: u32::from_le_bytes(number(fixed, 31)),
         db: u16::from_le_bytes(number(fixed, 29)),
@@ -393,26 +367,14 @@ mod tests {
         };
         let mut out = Vec::new();
         write_request(&mut out, &header, &Args::new(&[b"get", b""]));
-        write_request(&mut out, &Header { kind: Kind::Watch, ..header }, &Args::new(&[]));
+        let other = Header { kind: Kind::Watch, tracks: false, no_touch: true, warrant: None, ..header };
+        write_request(&mut out, &other, &Args::new(&[]));
         assert_eq!(skip_request(&mut &out[..]), (Slot::ZERO, Some(&b""[..])));
         let mut rest = &out[..];
         let (read, words) = read_request(&mut rest);
-        assert_eq!(
-            (
-                read.kind,
-                read.proto,
-                read.command,
-                read.session,
-                read.reply_seq,
-                read.user,
-                read.tracks,
-                read.counts
-            ),
-            (kind, proto, 12, session, 5, user, true, false)
-        );
+        assert_eq!(read, header);
         assert_eq!(&words[..], [&b"get"[..], b""]);
-        assert_eq!((read.hops, read.warrant), (2, Some(6)));
-        assert_eq!(read_request(&mut rest).0.kind, Kind::Watch);
+        assert_eq!(read_request(&mut rest).0, other);
         assert!(rest.is_empty());
 
         let mut out = Vec::new();

@@ -110,6 +110,14 @@ impl<T> Parcel<T> {
         Parcel(value, bytes)
     }
 
+    /// A copy of `value`, whose clone must share no memory with it.
+    pub fn copy_of(value: T) -> Parcel<T>
+    where
+        T: Clone,
+    {
+        Parcel::new(|| value.clone())
+    }
+
     /// The value, without taking over its memory.
     pub fn peek(&self) -> &T {
         &self.0
@@ -120,4 +128,9 @@ impl<T> Parcel<T> {
         allocator::add_held_bytes(self.1);
         self.0
     }
+}
+
+/// Opens all `outcomes`, and returns the first error.
+pub fn first_error<E>(outcomes: impl IntoIterator<Item = Parcel<Result<(), E>>>) -> Result<(), E> {
+    outcomes.into_iter().map(Parcel::open).reduce(Result::and).unwrap_or(Ok(()))
 }

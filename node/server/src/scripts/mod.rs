@@ -50,11 +50,9 @@ use std::task::{Poll, Waker};
 
 use base::probe::{self, Mark};
 use bytes::Bytes;
-use commands::table::CommandRef;
-use commands::{Args, Error, table};
+use commands::{Error, table};
 use config::Config;
 pub use libraries::{LibraryChange, LibraryScope};
-use runtime::clock::TscInstant;
 use scripting::{Catalog, Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
@@ -71,7 +69,6 @@ pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
-use crate::telemetry::CommandRun;
 
 /// [`REDIS_VERSION`] as reported to scripts, one byte per part.
 const REDIS_VERSION_NUMBER: u32 = 0x0007_0400;
@@ -138,12 +135,6 @@ pub struct Scripting {
     strays: BTreeSet<Rc<str>>,
     /// The engine that takes over when the current script has ended; see `leave`.
     successor: Option<Engine>,
-}
-
-/// Counts a server command that a script has called, or the command that has started a suspended script.
-fn count_script(core: &mut Core, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-    let is_nested = core.propagation.batch().depth() > 0;
-    core.telemetry.count_command(&core.env, CommandRun { command, args, start, failed, is_nested });
 }
 
 impl Scripting {

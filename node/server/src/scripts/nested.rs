@@ -20,7 +20,7 @@ use crate::pubsub::monitor;
 use crate::route;
 use crate::route::{KeySlots, OnReplicas, Route, RouteFlags};
 use crate::scripts::leave::follow_command;
-use crate::scripts::{DEMOTED, Demotion, count_script, with_internal_client};
+use crate::scripts::{DEMOTED, Demotion, with_internal_client};
 use crate::telemetry::Telemetry;
 
 pub const DENIED: Error = Error::new("ERR This Redis command is not allowed from script");
@@ -159,7 +159,7 @@ fn run_with_internal_client(
         }
         Ok(())
     });
-    count_script(core, command, args, start, outcome.is_err());
+    core.count_call(command, args, start, outcome.is_err());
     outcome
 }
 

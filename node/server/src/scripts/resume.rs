@@ -14,8 +14,7 @@ use crate::exec::multi::resume_transaction;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
 use crate::scripts::{
-    Caller, Demotion, RemainingExec, RunningScript, ScriptKind, SuspendedScript, count_script,
-    end_reservation,
+    Caller, Demotion, RemainingExec, RunningScript, ScriptKind, SuspendedScript, end_reservation,
 };
 use crate::{replication, tracking};
 
@@ -66,7 +65,7 @@ pub fn run_slice(core: &mut Core) {
             }
             let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
             let (failed, mark) = (core.telemetry.take_script_failure(), core.telemetry.log_mark());
-            count_script(core, command, &Args::new(&words), started, failed);
+            core.count_call(command, &Args::new(&words), started, failed);
             core.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);
             set_log_client(core, caller.context.session, mark);
             complete_request(core, caller, reply, rest, demotion);

@@ -163,8 +163,7 @@ pub fn rerun_cross_core_wait(core: &mut Core, core_index: u16) {
         Err(Obstacle::Route(error)) => Err(error),
         Ok(()) => core
             .visit_core(session.core, |home| {
-                let permitted = permit_session(home, context, command, &Args::new(&words));
-                Parcel::new(|| permitted.clone())
+                Parcel::copy_of(permit_session(home, context, command, &Args::new(&words)))
             })
             .open(),
     };

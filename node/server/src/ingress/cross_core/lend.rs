@@ -184,7 +184,7 @@ fn run_borrowing(
     });
     loans.each(|owner| owner != index, |slot, table| *table = core.data.keys_mut().return_table(slot));
     let rest = core.data.effects_mut().owners_part.take();
-    (outcome, Parcel::new(|| rest.clone()), core.propagation.mute_journal(false))
+    (outcome, Parcel::copy_of(rest), core.propagation.mute_journal(false))
 }
 
 /// Propagates the value of `key` in place of the command that has just written it.

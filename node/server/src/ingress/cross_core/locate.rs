@@ -21,7 +21,7 @@ use crate::exec::admission;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
-use crate::mesh::sized_message::Parcel;
+use crate::mesh::sized_message::{Parcel, first_error};
 use crate::migration;
 use crate::process::CoreState;
 use crate::process::env::Env;
@@ -108,10 +108,8 @@ fn route_key(
     if is_split && is_synchronous && writes && question.demand.may_refuse {
         return Err(Obstacle::Route(route::TRY_AGAIN));
     }
-    if let Route::Node(node) | Route::Ask(node) = route
-        && let Some(core_index) = route::core_of_node(&core.cluster, node)
-    {
-        return Ok(Some((core_index, matches!(route, Route::Ask(_)))));
+    if let Some(hop) = route::sibling_of(&core.cluster, &route) {
+        return Ok(Some(hop));
     }
     let minds_copies = is_split && (writes || is_synchronous) || core.cluster.is_move_interrupted(slot);
     match route {
@@ -220,9 +218,7 @@ fn ask_cores(
     question: Question,
     ask: fn(&mut Core, Question) -> Answer,
 ) -> Result<(), Obstacle> {
-    let answers = core.visit_cores(cores, |core| ask(core, question));
-    let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
-    answers.into_iter().collect()
+    first_error(core.visit_cores(cores, |core| ask(core, question)))
 }
 
 /// Whether this core can take part in a change of the libraries or indexes of the process.
@@ -252,12 +248,11 @@ fn ask(core: &mut Core, question: Question) -> Answer {
     if question.demand.command.name == "swapdb" && core.cluster.has_open_slots() {
         return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
     }
-    let answer = match obstacle(core, question, is_migrating) {
+    Parcel::copy_of(match obstacle(core, question, is_migrating) {
         // It may never come to this core.
         Err(Obstacle::State(_)) if roams => Ok(()),
         answer => answer,
-    };
-    Parcel::new(|| answer.clone())
+    })
 }
 
 /// The core of each of `keys`, if all of them admit the command.
@@ -372,8 +367,10 @@ fn follow_key(core: &mut Core, question: Question, key: &[u8]) -> Result<u16, Ob
             return Err(Obstacle::Later);
         }
         let (answer, is_source) = core.on_core(at, |core| {
-            let answer = next_hop(core, question, key, asking);
-            (Parcel::new(|| answer.clone()), core.cluster.migrating_to(key_slot(key)).is_some())
+            (
+                Parcel::copy_of(next_hop(core, question, key, asking)),
+                core.cluster.migrating_to(key_slot(key)).is_some(),
+            )
         });
         let Some(next) = answer.open()? else {
             if is_source {

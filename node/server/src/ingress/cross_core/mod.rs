@@ -80,8 +80,7 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
     if command.cross_core == CrossCore::Scan {
         // It may go on to further cores.
         needs_lock = true;
-        cores
-            .add(&scan::first_slot(args).and_then(|slot| locate::owner_of(core, slot)).into_iter().collect());
+        cores.extend(scan::first_slot(args).and_then(|slot| locate::owner_of(core, slot)));
     } else {
         each_command(client, command, args, |command, args| {
             cores.add(&cores_of_command(core, command, args));
@@ -89,7 +88,7 @@ pub(super) fn begin(core: &mut Core, client: &mut Client, command: CommandRef, a
             needs_lock |= !matches!(command.run, Run::Data(_));
         });
     }
-    cores.add(&queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied().collect());
+    cores.extend(queueing(client).into_iter().flat_map(Transaction::watched_siblings).copied());
     // An operator's command does not queue up behind the scripts.
     let is_on_keys = matches!(command.run, Run::Data(_))
         || command.is_script()

@@ -8,7 +8,7 @@ use commands::{Args, CommandResult, Error};
 use crate::client::transaction::Queued;
 use crate::command::Demand;
 use crate::core::Core;
-use crate::mesh::sized_message::Parcel;
+use crate::mesh::sized_message::{Parcel, first_error};
 use crate::process::CoreState;
 use crate::route;
 use crate::scripts::Reach;
@@ -111,10 +111,9 @@ fn check(core: &mut Core, reach: impl FnOnce(&mut Core) -> Reach) -> CommandResu
         Parcel::new(|| Vec::from_iter(cluster.open_slots().filter(is_imported)))
     });
     let imported = Vec::from_iter(imports.into_iter().flat_map(Parcel::open));
-    let answers =
-        core.visit_cores(&cores, |core| Parcel::new(|| reach.check_open_slots(&core.cluster, &imported)));
-    let answers: Vec<_> = answers.into_iter().map(Parcel::open).collect();
-    answers.into_iter().collect()
+    first_error(
+        core.visit_cores(&cores, |core| Parcel::new(|| reach.check_open_slots(&core.cluster, &imported))),
+    )
 }
 
 /// Checks a command of a script against what was assumed of the script. If that was wrong after a write, the script goes

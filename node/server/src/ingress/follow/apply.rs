@@ -215,7 +215,7 @@ fn run_on_owners(core: &mut Core, parts: &[Part<'_>], serial: &SlotSet, stream: 
                 }
             }
         }
-        Parcel::new(|| failure.clone())
+        Parcel::copy_of(failure)
     });
     failures.into_iter().map(Parcel::open).fold(None, Option::or)
 }

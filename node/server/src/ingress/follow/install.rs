@@ -7,7 +7,7 @@ use commands::Origin;
 
 use crate::core::Core;
 use crate::ingress::follow::apply::takes_writes;
-use crate::mesh::sized_message::Parcel;
+use crate::mesh::sized_message::{Parcel, first_error};
 use crate::replication::Ended;
 use crate::replication::process::is_whole;
 use crate::storage::{StagedLoad, StagedPart};
@@ -57,12 +57,10 @@ fn replace_keys(core: &mut Core, staged: &mut StagedLoad, slots: &[SlotSet]) -> 
     install_part(core, staged.split_off(&slots[own]))?;
     let part = |(core, slots)| Mutex::new((core != own).then(|| staged.split_off(slots)));
     let parts = Vec::from_iter(slots.iter().enumerate().map(part));
-    let outcomes = core.on_cores(&core.sibling_cores(), |core| {
+    first_error(core.on_cores(&core.sibling_cores(), |core| {
         let part = parts[usize::from(core.env.index())].lock().unwrap_or_else(PoisonError::into_inner).take();
-        let outcome = part.map_or(Ok(()), |part| install_part(core, part));
-        Parcel::new(|| outcome.clone())
-    });
-    Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect()
+        Parcel::copy_of(part.map_or(Ok(()), |part| install_part(core, part)))
+    }))
 }
 
 /// Replaces the keys and the functions of this core.

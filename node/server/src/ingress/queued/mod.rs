@@ -29,7 +29,6 @@ use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
 use crate::eviction::{is_near_limit, may_refuse_writes};
-use crate::ingress::count_call;
 use crate::ingress::cross_core::owner_of;
 use crate::ingress::queued::plan::Plan;
 use crate::ingress::request::runs_any;
@@ -149,7 +148,7 @@ pub(super) fn start(core: &mut Core, client: &mut Client, command: CommandRef, a
             core.telemetry.count_forwarded();
             client.vote(first);
         } else {
-            count_call(core, command, args, start, false);
+            core.count_call(command, args, start, false);
         }
     }
     announce(core, client, command, args, first);

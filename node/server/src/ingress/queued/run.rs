@@ -6,7 +6,6 @@ use commands::{ExpiredKeys, table};
 use resp::{Proto, Reply};
 use runtime::clock;
 
-use crate::blocking::serve_local_waiters;
 use crate::command::Demand;
 use crate::connections::permissions::update_users;
 use crate::core::Core;
@@ -144,12 +143,6 @@ pub fn run_pieces(core: &mut Core, count: u64) {
             pubsub::deliver_posted(core, &piece.frames);
         } else {
             run_pipelines(core, &mut piece);
-        }
-        if piece.needs == Admits::Writes && piece.reply_to.is_some() {
-            probe::mark(Mark::QueuedTransactionWrites);
-            // A client that needs the lock stays due, for the event loop.
-            serve_local_waiters(core);
-            make_room(core);
         }
         core.mesh.gates().finish(piece);
     }

@@ -17,7 +17,7 @@ use crate::eviction::make_room;
 use crate::ingress::cross_core::slot_of;
 use crate::ingress::forwarded::{admit_frame, context_of, each_frame};
 use crate::ingress::queued::{is_message, is_sharded};
-use crate::ingress::{answers, count_call, deferred};
+use crate::ingress::{answers, deferred};
 use crate::mesh::frame::{self, Header, Words};
 use crate::mesh::gates::{Admits, Piece};
 use crate::process::session::SessionId;
@@ -59,7 +59,11 @@ pub(super) fn run_piece(
     if holds_invalidations {
         tracking::release_invalidations(core);
     }
-    if is_whole {
+    if piece.needs == Admits::Writes {
+        probe::mark(Mark::QueuedTransactionWrites);
+    }
+    if is_whole || piece.needs == Admits::Writes {
+        // A client that needs the lock stays due, for the event loop.
         serve_local_waiters(core);
         make_room(core);
     }
@@ -96,7 +100,7 @@ fn run_whole(core: &mut Core, piece: &Piece, first: &Header, reply: &mut Reply) 
         reply.array(count);
         run_steps(core, piece, reply);
     }
-    count_call(core, exec, &Args::new(&[b"exec"]), start, false);
+    core.count_call(exec, &Args::new(&[b"exec"]), start, false);
     Ok(())
 }
 
@@ -137,6 +141,6 @@ fn deliver(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply)
             pubsub::publish_on_bus(&mut core.cluster, kind, args[1], args[2]);
         }
         core.propagate_to_process(None, &[name.as_bytes(), args[1], args[2]]);
-        count_call(core, command, args, start, false);
+        core.count_call(command, args, start, false);
     }
 }

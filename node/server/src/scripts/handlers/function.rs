@@ -10,7 +10,7 @@ use scripting::{Engine, Library};
 use crate::client::call::Call;
 use crate::core::Core;
 use crate::definitions;
-use crate::mesh::sized_message::Parcel;
+use crate::mesh::sized_message::{Parcel, first_error};
 use crate::scripts::{LibraryChange, LibraryScope, RestorePolicy, ScriptKind};
 
 const NO_LIBRARY: Error = Error::new("ERR Library not found");
@@ -150,14 +150,12 @@ fn change(
         } else if is_own_port {
             core.scripting.expect_repetition(change.names());
         }
-        let outcome = apply(core, change.forced(), false);
-        Parcel::new(|| outcome.clone())
+        Parcel::copy_of(apply(core, change.forced(), false))
     };
     // A transaction on the port of a core does not hold the others.
     let holds_all = core.coordinator.has_all();
     let outcomes = if holds_all { core.on_cores(&core.sibling_cores(), follow) } else { Default::default() };
-    let outcome: Result<(), String> =
-        Vec::from_iter(outcomes.into_iter().map(Parcel::open)).into_iter().collect();
+    let outcome: Result<(), String> = first_error(outcomes);
     if !holds_all || outcome.is_err() {
         core.scripting.libraries.unshared.extend(names);
         core.alignment.note_change();
