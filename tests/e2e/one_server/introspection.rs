@@ -102,6 +102,26 @@ fn hotkeys_starts_within_a_transaction_and_shows_in_info() {
 }
 
 #[test]
+fn the_waiting_writes_of_a_killed_client_never_run() {
+    let server = Server::start(2, &[]);
+    let (mut admin, mut owner) = (server.client_on(0), server.core(1));
+    for (kill, count) in
+        [("CLIENT KILL USER old", 1), ("CLIENT KILL USER old", 500), ("ACL DELUSER old", 500)]
+    {
+        expect(&mut admin, "ACL SETUSER old on nopass ~* +@all", "+OK");
+        let mut old = server.client_on(0);
+        expect(&mut old, "AUTH old any", "+OK");
+        expect(&mut owner, "CLIENT PAUSE 100000 WRITE", "+OK");
+        old.send("INCR a\r\n".repeat(count).as_bytes());
+        wait_until("they are on their way", || admin.line("CLIENT LIST").text().contains("cmd=incr"));
+        expect(&mut admin, &format!("{kill};GET a"), "null");
+        expect(&mut owner, "CLIENT UNPAUSE", "+OK");
+        expect(&mut admin, "INCR a;DEL b;GETDEL a", "1");
+    }
+    expect(&mut admin, "MGET a b", "*[null, null]");
+}
+
+#[test]
 fn an_id_that_no_client_can_have_is_an_error_only_for_client_kill() {
     let server = Server::start(2, &[]);
     let mut client = server.client();

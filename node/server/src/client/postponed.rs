@@ -28,9 +28,13 @@ pub struct PostponedWork {
     sessions: HashSet<SessionId>,
     /// Those of them that were unblocked or have closed meanwhile, and whether with an error.
     unblocked: HashMap<SessionId, bool>,
+    /// Those of them that were killed.
+    killed: HashSet<SessionId>,
     /// The memory of their frames, also of those that are being tried again.
     frame_bytes: usize,
     is_due: bool,
+    /// Its items are taken out, so any client may have commands among them.
+    is_retrying: bool,
 }
 
 impl PostponedWork {
@@ -76,9 +80,21 @@ impl PostponedWork {
         self.unblocked.get(&session).copied()
     }
 
+    /// Keeps all commands on keys from running that it has of this client.
+    pub fn kill(&mut self, session: SessionId) {
+        self.killed.extend((self.is_retrying || self.has_commands_of(session)).then_some(session));
+    }
+
+    #[inline]
+    pub fn is_killed(&self, session: SessionId) -> bool {
+        !self.killed.is_empty() && self.killed.contains(&session)
+    }
+
     /// Call this when all from [`PostponedWork::take`] has been tried.
     pub fn end_retry(&mut self) {
+        self.is_retrying = false;
         self.unblocked.retain(|session, _| self.sessions.contains(session));
+        self.killed.retain(|session| self.sessions.contains(session));
     }
 
     /// The number of clients whose commands it has.
@@ -105,7 +121,7 @@ impl PostponedWork {
 
     /// Takes everything, to try it again.
     pub fn take(&mut self) -> Vec<Postponed> {
-        (self.sessions, self.is_due) = (HashSet::new(), false);
+        (self.sessions, self.is_due, self.is_retrying) = (HashSet::new(), false, true);
         mem::take(&mut self.items)
     }
 }

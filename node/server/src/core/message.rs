@@ -113,6 +113,8 @@ pub enum Message {
         /// Whether the blocked command fails instead of timing out.
         with_error: bool,
     },
+    /// This client was killed, so its postponed commands must not run.
+    Killed(SessionId),
     /// The sender has claimed the slots that the receiver exports, of which this is one. The claim follows when it is on disk.
     SlotsClaimed(base::Slot),
     /// The blocked command of an ingress client, whose slot was copied to the receiver.

@@ -71,6 +71,7 @@ impl Core {
                     ingress::on_report(self, session, reply_seq, report)
                 }
                 Message::Unblock { session, with_error } => blocking::unblock(self, session, with_error),
+                Message::Killed(session) => self.postponed.kill(session),
                 Message::AskSender(session, serials) => send_log_client(self, core, session, serials),
                 Message::SenderIs { serials, peer, name } => {
                     self.telemetry.set_log_client_of(serials, &peer, &name)

@@ -10,9 +10,11 @@ use crate::blocking::is_restore;
 use crate::client::connection::Client;
 use crate::client::reply_queue::{Ahead, ReplyEntry};
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::mesh::frame;
 use crate::mesh::frame::{Header, Kind};
 use crate::mesh::sized_message::SizedMessage;
+use crate::process::session::SessionId;
 use crate::pubsub::monitor::{notify_monitors, notify_monitors_of_script};
 use crate::route;
 use crate::tracking::Tracking;
@@ -110,6 +112,15 @@ pub fn forget_remote(core: &mut Core, client: &Client, core_index: u16) {
         &Args::new(&[]),
         core_index,
     );
+}
+
+/// Drops the commands of a killed client that still wait, here or at a sibling. They could undo the writes of its successor.
+pub fn drop_waiting_commands(core: &mut Core, session: SessionId) {
+    if core.clients.of(session).is_some_and(Client::has_reply_queue) {
+        core.ingress.backlogs.kill(session);
+        core.postponed.kill(session);
+        core.mesh.send_to_all_in_order(|| Message::Killed(session));
+    }
 }
 
 /// Sends a request, and counts it.

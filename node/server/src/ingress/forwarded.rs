@@ -147,13 +147,14 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
         tracking::hold_invalidations(core, header.session);
     }
     let noted = core.telemetry.log_mark();
+    let is_on_keys = || matches!(header.kind, Kind::Run | Kind::Asking);
     let unblocked = core.postponed.unblocked_with_error(header.session).filter(|_| {
-        let takes = header.command().has(table::WRITE) && header.command().may_block(request.args);
-        takes && matches!(header.kind, Kind::Run | Kind::Asking)
+        is_on_keys() && header.command().has(table::WRITE) && header.command().may_block(request.args)
     });
+    let is_killed = core.postponed.is_killed(header.session) && is_on_keys() && header.may_refuse;
     let outcome = match admitted {
         Ok(_) if unblocked == Some(true) => Err(UNBLOCKED),
-        Ok(_) if unblocked.is_some() => {
+        Ok(_) if unblocked.is_some() || is_killed => {
             reply.null_array();
             Ok(())
         }

@@ -45,7 +45,7 @@ pub use cross_core::{
 };
 pub use deferred::send_deferred;
 pub use fan_out::on_report;
-pub use forward::{Via, forget_remote, forward, send_large_request};
+pub use forward::{Via, drop_waiting_commands, forget_remote, forward, send_large_request};
 pub use forwarded::{run_frames, run_large_request, run_postponed_frames};
 pub use log_order::{order_command, resume_settled};
 pub use queued::{run_pieces, submit_pipelines};

@@ -3,7 +3,6 @@
 use commands::{Args, CommandResult, Error, error};
 use resp::{Reply, parse_integer};
 
-use crate::blocking::{self};
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::pause::{PauseReason, PauseScope};
@@ -13,6 +12,7 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
 use crate::replication::process::Shared;
+use crate::{blocking, ingress};
 
 const NO_SUCH_CLIENT: Error = Error::new("ERR No such client");
 
@@ -81,12 +81,9 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         names_master && call.client.is_ingress() && core.shared.replication.with(Shared::disconnect_master);
     let mut killed = others.len() as i64 + i64::from(kills_master);
     for index in others {
-        if let Some(client) = core.clients.get_mut(index) {
-            client.shut();
-        }
+        core.clients.close(index);
+        ingress::drop_waiting_commands(core, core.clients.session_at(index));
         blocking::abandon_wait(core, index);
-        // There may be no further receive completion for it, so queue it for the event loop.
-        core.clients.queue_flush(index);
     }
     if kills_caller {
         call.client.close_after_reply();

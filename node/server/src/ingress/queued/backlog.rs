@@ -40,6 +40,8 @@ pub struct Backlogs {
     all: BTreeMap<SessionId, Backlog>,
     /// Those that may be able to go on.
     due: BTreeSet<SessionId>,
+    /// Clients that were killed. Their commands may still be in the outbox.
+    killed: Vec<SessionId>,
 }
 
 impl Backlogs {
@@ -50,7 +52,11 @@ impl Backlogs {
 
     #[inline]
     pub fn has_due(&self) -> bool {
-        !self.due.is_empty()
+        !self.due.is_empty() || !self.killed.is_empty()
+    }
+
+    pub fn kill(&mut self, session: SessionId) {
+        self.killed.push(session);
     }
 
     /// A client has got the reply at `reply_seq`, or its writes are settled.
@@ -85,6 +91,8 @@ impl Backlogs {
 
 /// Goes on with the backlogs that are due. No client may be running a request.
 pub(super) fn advance_backlogs(core: &mut Core) {
+    let Backlogs { all, killed, .. } = &mut core.ingress.backlogs;
+    killed.drain(..).for_each(|session| drop(all.remove(&session)));
     while let Some(session) = core.ingress.backlogs.due.pop_first() {
         let Some(mut backlog) = core.ingress.backlogs.all.remove(&session) else { continue };
         if is_settled_before(core, session, backlog.commands[0].reply_seq) {
