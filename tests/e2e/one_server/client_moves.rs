@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use kit::{Client, Value, wait_until};
 
@@ -169,4 +170,25 @@ fn a_connection_does_not_move_to_a_stalled_core() {
         forwarded(&server) > before
     });
     expect(&mut client, "GET b", "null");
+}
+
+#[test]
+fn a_connection_does_not_move_away_from_a_kill_that_waits_for_a_script() {
+    let server = Server::start(2, &["--ingress-move-clients", "yes", "--busy-reply-threshold", "10"]);
+    let (mut victim, mut admin, mut caller) = (server.client_on(1), server.client_on(0), server.core(1));
+    let (id, mut owner) = (victim.line("CLIENT ID").to_string(), server.core(1));
+    expect(&mut victim, &["GET b"; 20].join(";"), "null");
+    send(&mut caller, r#"EVAL "while true do end" 1 a"#);
+    wait_until("the script is slow", || owner.line("GET a").text().starts_with("BUSY"));
+    send(&mut admin, &format!("CLIENT KILL ID {}", id.trim_start_matches(':')));
+    // Any command that looks for clients stops the moves for a short time.
+    let start = Instant::now();
+    wait_until("it could have moved", || {
+        if start.elapsed() > Duration::from_millis(200) {
+            expect(&mut victim, "GET b", "");
+        }
+        start.elapsed() > Duration::from_millis(400)
+    });
+    expect(&mut owner, "SCRIPT KILL", "+OK");
+    assert_eq!(next(&mut admin), ":1");
 }

@@ -208,14 +208,13 @@ impl Clients {
         mem::take(&mut self.moves.leaving)
     }
 
-    /// Removes a connection that leaves for core `to`, once the ring has let go of it. It stays if that core `is_late`: its
-    /// next request may not need that core at all.
+    /// Removes a connection that leaves for core `to`, once the ring has let go of it. If it `must_stay`, it goes on here.
     pub fn try_to_leave(
         &mut self,
         env: &Env,
         ring: &mut ClientRing,
         (session, to): (SessionId, u16),
-        is_late: bool,
+        must_stay: bool,
     ) -> Departure {
         let Some(mut client) = self.take(session) else { return Departure::None };
         if client.is_open() && client.endpoint.receiving {
@@ -226,7 +225,7 @@ impl Clients {
         } else if env.process().client_moves().begin(to, env.bus_now())
             && client.is_open()
             && !client.affinity.is_pinned
-            && !is_late
+            && !must_stay
         {
             probe::mark(Mark::ClientMoves);
             self.recv_rearm.retain(|index| *index != session.index);

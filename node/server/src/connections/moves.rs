@@ -12,8 +12,9 @@ use crate::mesh::sized_message::SizedMessage;
 pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
     core.clients.keep_promises(ring);
     for (session, to) in core.clients.take_leaving() {
-        let is_late = core.mesh.pulses().is_late(to, core.env.steady_ms());
-        match core.clients.try_to_leave(&core.env, ring, (session, to), is_late) {
+        // Its next request may not need a stalled core at all. And a postponed CLIENT KILL has not seen it.
+        let must_stay = core.mesh.pulses().is_late(to, core.env.steady_ms()) || core.postponed.sessions() > 0;
+        match core.clients.try_to_leave(&core.env, ring, (session, to), must_stay) {
             Departure::None => {}
             Departure::CalledOff => end_move(core),
             Departure::Left(client, bytes) => {
@@ -26,6 +27,8 @@ pub fn send_leaving(core: &mut Core, ring: &mut ClientRing) {
 
 /// Takes a connection from a sibling. It is closed if its user has been deleted meanwhile.
 pub fn adopt_client(core: &mut Core, moving: MovingClient) {
+    // Its input may have been sent after this iteration began.
+    core.update_clock();
     core.clients.adopt(&core.env, &core.access, moving);
     end_move(core);
 }
