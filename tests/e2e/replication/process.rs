@@ -138,7 +138,8 @@ fn a_replica_repeats_and_stores_commands_on_the_keys_of_several_cores() {
 #[test]
 fn sort_reaches_a_replica_as_the_command_unless_its_result_could_differ() {
     let (master, replica) = pair();
-    let mut client = master.client();
+    let (mut client, mut reader) = (master.client(), replica.client());
+    expect(&mut reader, "ACL SETUSER default resetkeys ~to", "+OK");
     client.lines((0..600).flat_map(|n| {
         [format!("SADD ids {n}"), format!("SET name:{n} n{}", n * 7 % 600), format!("HSET row:{n} f {n}")]
     }));
@@ -156,8 +157,9 @@ fn sort_reaches_a_replica_as_the_command_unless_its_result_could_differ() {
         expect(&mut client, &format!("{sort} STORE to;WAIT 1 0"), ":1");
         let bytes = client.info_number::<u64>("master_repl_offset") - before;
         assert_eq!(bytes < 1000, is_repeated, "{sort}: {bytes} bytes");
-        assert_eq!(replica.client().line("DEBUG DIGEST"), client.line("DEBUG DIGEST"), "{sort}");
+        assert_eq!(reader.line("LRANGE to 0 -1"), client.line("LRANGE to 0 -1"), "{sort}");
     }
+    assert_eq!(client.info("sync_full"), "1");
 }
 
 #[test]

@@ -149,8 +149,9 @@ impl Core {
         self.clients.begin_command(client);
         let outcome = match command.run {
             Run::Data(_) if self.coordinator.is_open() => {
-                // If it blocks, a sibling may serve it, which cannot look at the client.
-                let context = ExecContext { user: Some(client.user().id()), ..context };
+                // If it blocks, a sibling may serve it, which cannot look at the client. A master has no user.
+                let user = (!self.data.is_replaying()).then(|| client.user().id());
+                let context = ExecContext { user, ..context };
                 ingress::run_data_across_cores(self, client.reply_mut(), command, args, context)
             }
             Run::Data(_) => self.run_data(client.reply_mut(), command, args, slot, context),
