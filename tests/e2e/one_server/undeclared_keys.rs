@@ -48,6 +48,28 @@ fn keys_that_are_joined_from_the_arguments_take_no_lock() {
 }
 
 #[test]
+fn a_script_that_selects_a_database_takes_no_lock_unless_its_slot_moves() {
+    let script =
+        "EVAL \"redis.call('SELECT', ARGV[1]) for _, key in ipairs(KEYS) do redis.call('INCR', key) end\"";
+    for options in [&[][..], &TAGGED] {
+        let mut server =
+            Server::start(2, &[options, &["--appendonly", "yes", "--cluster-databases", "4"]].concat());
+        let client = &mut server.client_on(0);
+        for arguments in ["1 a 3", "1 {a}x 3", "2 a b 3", "1 a 0"] {
+            assert_locks(client, &format!("{script} {arguments}"), "null", false);
+        }
+        let (mut source, mut target) = (server.core(1), server.core(0));
+        let [from, to] = [&mut source, &mut target].map(|core| core.line("CLUSTER MYID").text());
+        expect(&mut target, &format!("CLUSTER SETSLOT 15495 IMPORTING {from}"), "+OK");
+        expect(&mut source, &format!("CLUSTER SETSLOT 15495 MIGRATING {to}"), "+OK");
+        expect(&mut source, &format!("SELECT 3;MIGRATE 127.0.0.1 {} a 3 9999", server.process.port), "+OK");
+        assert_locks(client, &format!("{script} 1 a 3"), "null", true);
+        server.crash_and_restart(&[]);
+        expect(&mut server.client(), "MULTI;GET a;SELECT 3;GET a;GET {a}x;GET b;EXEC", "*[1, +OK, 3, 1, 1]");
+    }
+}
+
+#[test]
 fn a_script_that_no_core_has_takes_no_lock() {
     let server = Server::start(4, &[]);
     let (client, sha) = (&mut server.client(), "0".repeat(40));

@@ -31,6 +31,7 @@ pub enum ScriptKeys {
     /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
     Tagged,
     /// It also uses keys that it does not declare, but that its text and its arguments name; see [`KnownCall::named_keys`].
+    /// Those of another database count as such keys.
     Named,
     Unknown,
 }
@@ -116,7 +117,7 @@ impl Scripting {
             summary.patterns.is_empty() && summary.keys.iter().all(|(source, _)| allows(source))
         };
         // Some clients declare the keys, but have the script read them from ARGV.
-        let declares_all = || has_only(&|key| keys.contains(&key));
+        let declares_all = || !summary.selects && has_only(&|key| keys.contains(&key));
         let gets_keys = !keys.is_empty()
             || summary
                 .keys

@@ -111,6 +111,8 @@ pub(super) struct Summary {
     pub(super) ends_soon: bool,
     /// It names no other command that needs more than its keys.
     pub(super) stays_with_keys: bool,
+    /// It may use its keys in another database than that of its request.
+    pub(super) selects: bool,
     /// All its keys are elements of KEYS.
     declares_keys: bool,
     /// It may call PUBLISH, and may also use the reply, for which the cores of the subscribers must be held.
@@ -145,7 +147,7 @@ impl Summary {
 
     /// See `scripts::confined`. The commands of a pipeline run side by side, which would reorder their messages.
     pub fn is_confined(&self) -> bool {
-        self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes
+        self.ends_soon && self.stays_with_keys && self.declares_keys && !self.publishes && !self.selects
     }
 
     /// The known keys that a call with these KEYS and ARGV may use without taking them from KEYS.
@@ -185,6 +187,10 @@ impl Summary {
         });
         if command.is_some_and(|command| command.name == "keys") {
             return self.patterns.extend(call.get(1).map(source_of));
+        }
+        if command.is_some_and(|command| matches!(command.run, Run::Server(ServerCommand::Select))) {
+            self.selects = true;
+            return;
         }
         self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
         let Some(command) = command else { return };
