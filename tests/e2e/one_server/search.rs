@@ -173,6 +173,18 @@ fn an_index_that_does_not_fit_waits_for_memory() {
 }
 
 #[test]
+fn documents_that_a_transaction_writes_in_turn_are_read_once() {
+    let server = Server::start(1, &[]);
+    let client = &mut server.client();
+    // Each reading of these fails, and is counted.
+    let writes = String::from_iter((0..50).map(|n| format!("HSET a n x{n};HSET b n x{n};")));
+    expect(client, "FT.CREATE i SCHEMA n NUMERIC;FT.SEARCH i *", "*[:0");
+    expect(client, &format!("MULTI;{writes}EXEC"), "*[");
+    let info = client.line("FT.INFO i").to_string();
+    assert!(info.contains("+hash_indexing_failures, :2,"), "{info}");
+}
+
+#[test]
 fn the_fields_of_ft_info_are_where_node_redis_4_reads_them() {
     let server = Server::start(2, &[]);
     let client = &mut server.client();

@@ -227,7 +227,9 @@ impl Indexes {
         let Some(changes) = keys.take_changes() else { return };
         self.slot_changes += u64::from(!changes.slots.is_empty());
         changes.slots.iter().for_each(|slot| self.doubted.get_or_insert_default().set(*slot, true));
-        for (slot, key) in &changes.keys {
+        // A batch can write a few documents in turn, and each has only its last value by now.
+        let mut seen = BTreeSet::new();
+        for (slot, key) in changes.keys.iter().filter(|(_, key)| seen.insert(key)) {
             for id in keys.listeners(key) {
                 self.members.change(id, |index| index.refresh(keys, *slot, key, now_ms));
             }
