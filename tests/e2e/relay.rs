@@ -273,3 +273,15 @@ fn a_synchronous_replica_evicts_nothing() {
     master.client("MSET a 1 b 2");
     expect(&mut copy, "MGET a b", "*[1, 2]");
 }
+
+#[test]
+fn a_script_on_a_replica_does_not_keep_it_from_taking_over() {
+    let (mut master, [replica, other]) = group("--busy-reply-threshold 10");
+    expect(&mut other.itself(), "CONFIG SET cluster-replica-no-failover yes", "+OK");
+    let (mut reader, mut operator) = (replica.client("SET a 1;WAIT 2 0;READONLY"), replica.itself());
+    send(&mut reader, "EVAL_RO \"while true do end\" 0");
+    wait_until("the script is slow", || operator.line("PING").text().starts_with("BUSY"));
+    master.process.kill();
+    assert!(next(&mut reader).contains("killed"));
+    expect(&mut replica.client("PING"), "INCR a", ":2");
+}

@@ -171,6 +171,7 @@ impl Member {
             epoch: cluster.reign().unwrap_or(0),
             refuses: !cluster.is_ok() || !(leads || follows) || config.ringmaster.cluster_witness,
             leads,
+            is_elected: !self.duty.leads() && self.due_duty(config).leads(),
             may_lack_writes: self.had_data.is_none() || cluster.may_lack_writes(),
             has_left: cluster.has_left(),
         }

@@ -23,12 +23,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use base::NodeId;
 use cluster::Cluster;
 use config::Config;
+use runtime::log::warning;
 
 pub use self::drive::{begin, files_loaded, update_facts};
 pub use self::file::{adopt_layout, load};
 use self::member::Member;
 use crate::core::Core;
-use crate::relay;
+use crate::{relay, scripts};
 
 /// The ingress of another member. A port is 0 if it is closed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +70,8 @@ struct Status {
     refuses: bool,
     /// The other members may synchronize with it.
     leads: bool,
+    /// It is about to lead.
+    is_elected: bool,
     may_lack_writes: bool,
     /// A shutdown need not wait for the group.
     has_left: bool,
@@ -218,6 +221,11 @@ pub fn keep_up(core: &mut Core) {
     }
     if core.shared.group.version.load(SeqCst) != core.group.version {
         adopt_status(core);
+    }
+    // The group would have no master until a client of this former replica has its reply.
+    if core.group.status.is_elected && core.scripting.abort() {
+        warning!("This member becomes the primary. Killing the running script.");
+        scripts::end_killed_script(core);
     }
 }
 
