@@ -285,3 +285,38 @@ fn a_script_on_a_replica_does_not_keep_it_from_taking_over() {
     assert!(next(&mut reader).contains("killed"));
     expect(&mut replica.client("PING"), "INCR a", ":2");
 }
+
+/// Clients that have sent GET. One of them has no reply yet.
+fn clients_that_meet_a_handover(master: &Member) -> Vec<Client> {
+    let mut clients = Vec::new();
+    wait_until("new requests wait", || {
+        let mut client = master.client("PING");
+        send(&mut client, "GET a");
+        clients.push(client);
+        let mut operator = master.itself();
+        operator.info("blocked_clients") != "0" || operator.info("group_role") != "master"
+    });
+    clients
+}
+
+#[test]
+fn a_handover_lets_the_transactions_end_that_have_begun() {
+    let (master, [replica]) = group("--cluster-manual-failover-timeout 3000000");
+    let mut begun = master.client("WATCH a b");
+    expect(&mut replica.itself(), "GROUP FAILOVER", "+OK");
+    let _later = clients_that_meet_a_handover(&master);
+    expect(&mut begun, "MULTI;INCR a;INCR b;EXEC", "*[:1, :1]");
+    replica.await_field("group_role", "master");
+    expect(&mut begun, "INCR a", ":2");
+}
+
+#[test]
+fn a_handover_that_a_script_delays_lets_other_clients_hear_of_it() {
+    let (master, [replica]) = group("--cluster-manual-failover-timeout 50000 --busy-reply-threshold 10");
+    let mut begun = master.client("WATCH a");
+    expect(&mut replica.itself(), "GROUP FAILOVER", "+OK");
+    let mut later = clients_that_meet_a_handover(&master);
+    send(&mut begun, "MULTI;EVAL \"while true do end\" 0;EXEC");
+    // On a busy machine, the handover may have come first.
+    assert!(later.iter_mut().all(|client| client.read().is_some()));
+}

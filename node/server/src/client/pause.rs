@@ -27,6 +27,19 @@ pub enum PauseScope {
     All,
 }
 
+impl PauseScope {
+    /// Whether it includes a command with these flags.
+    #[inline]
+    pub fn holds(self, flags: Flags) -> bool {
+        match self {
+            PauseScope::Writes => flags & MAY_WRITE != 0,
+            // A script with the flag `no-writes` has neither of the first two.
+            PauseScope::Keys => flags & (MAY_WRITE | table::READONLY | table::NO_MANDATORY_KEYS) != 0,
+            PauseScope::All => true,
+        }
+    }
+}
+
 /// Who asked for a pause. Each ends its own only: CLIENT UNPAUSE does not let writes through a failover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PauseReason {
@@ -135,12 +148,7 @@ impl Pause {
     #[inline]
     pub fn holds(&self, flags: Flags) -> bool {
         self.is_throttled() && flags & MAY_WRITE != 0
-            || self.periods.iter().any(|period| match period.scope {
-                PauseScope::Writes => flags & MAY_WRITE != 0,
-                // A script with the flag `no-writes` has neither of the first two.
-                PauseScope::Keys => flags & (MAY_WRITE | table::READONLY | table::NO_MANDATORY_KEYS) != 0,
-                PauseScope::All => true,
-            })
+            || self.periods.iter().any(|period| period.scope.holds(flags))
     }
 
     /// The strictest pause, with the names of Valkey.

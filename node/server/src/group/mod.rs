@@ -130,6 +130,7 @@ impl SharedGroup {
 pub struct Group {
     version: u64,
     status: Status,
+    is_draining: bool,
     /// Only on the first core.
     member: Option<Box<Member>>,
 }
@@ -165,6 +166,12 @@ impl Group {
     #[inline]
     pub fn still_refuses_keys(&self, shared: &SharedGroup) -> bool {
         self.status.refuses && (shared.version.load(SeqCst) == self.version || lock(&shared.status).refuses)
+    }
+
+    /// Whether a handover is about to pause the clients, and waits for the requests that have begun.
+    #[inline]
+    pub fn is_draining(&self) -> bool {
+        self.is_draining
     }
 
     /// Whether the process may give its data to a replica, which perhaps `is_member` of a group.

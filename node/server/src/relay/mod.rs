@@ -19,7 +19,7 @@ use runtime::executor;
 
 use crate::client::call::Call;
 use crate::client::connection::{Client, Closing};
-use crate::client::pause::MAY_WRITE;
+use crate::client::pause::{MAY_WRITE, PauseScope};
 use crate::core::Core;
 use crate::group::Role;
 use crate::process::env::Env;
@@ -137,6 +137,13 @@ pub fn judge(core: &mut Core, client: &mut Client, command: Option<CommandRef>) 
 fn serve(core: &Core, client: &mut Client, command: Option<CommandRef>) -> Verdict {
     let Some(command) = command else { return Verdict::Run };
     let has_lost_scripts = command.group == Group::Scripting && client.note_script(core.group.epoch());
+    let begins_transaction = matches!(command.run, Run::Server(ServerCommand::Multi | ServerCommand::Watch));
+    let is_new = || client.transaction().is_none() && !client.undoes_pop();
+    // A connection cannot follow a handover in the middle of a transaction.
+    let waits_for_handover = begins_transaction && core.pause.is_for_failover()
+        || core.group.is_draining()
+            && is_new()
+            && (begins_transaction || PauseScope::Keys.holds(command.flags));
     match command.run {
         // Libraries remember for each connection which scripts are loaded. NOSCRIPT in EXEC would tear the transaction.
         Run::Server(ServerCommand::Evalsha | ServerCommand::EvalshaRo)
@@ -145,8 +152,7 @@ fn serve(core: &Core, client: &mut Client, command: Option<CommandRef>) -> Verdi
             client.close_after_reply();
             return Verdict::Later;
         }
-        // A connection cannot follow a handover in the middle of a transaction.
-        Run::Server(ServerCommand::Multi | ServerCommand::Watch) if core.pause.is_for_failover() => {
+        _ if waits_for_handover => {
             client.postpone();
             return Verdict::Later;
         }
