@@ -148,6 +148,37 @@ fn a_change_of_its_user_does_not_cut_a_suspended_transaction_short() {
 }
 
 #[test]
+fn a_change_of_its_user_does_not_cut_a_script_short_at_its_sort() {
+    let server = Server::start(2, &QUICK);
+    let [mut caller, mut beside, mut admin] = [0, 0, 1].map(|core| server.core(core));
+    expect(&mut admin, "ACL SETUSER app on nopass ~* +@all -debug", "+OK");
+    expect(&mut caller, "AUTH app any;RPUSH b 7", ":1");
+    send(&mut caller, &format!("EVAL \"{AWAIT_SIGN} return redis.call('SORT', KEYS[1], 'GET', '#')\" 1 b"));
+    wait_until("the script is suspended", || beside.line("PING").text().starts_with("BUSY"));
+    expect(&mut admin, "ACL SETUSER app resetkeys", "+OK");
+    expect(&mut beside, "AUTH nobody wrong", "-WRONGPASS");
+    assert_eq!(next(&mut caller), "*[7]");
+}
+
+#[test]
+fn a_change_of_its_user_applies_to_all_of_a_transaction_that_waits_for_its_cores() {
+    let server = Server::start(4, &[]);
+    let (mut admin, mut callers) = (server.client_on(0), [1, 2, 3].map(|core| server.client_on(core)));
+    let middles =
+        ["SORT l BY w* STORE to", "SORT l GET # STORE to", "EVAL \"return redis.call('DBSIZE')\" 0"];
+    for round in 0..600 {
+        expect(&mut admin, "ACL SETUSER app on nopass ~* +@all -debug", "+OK");
+        callers.iter_mut().for_each(|caller| expect(caller, "AUTH app any", "+OK"));
+        let transaction = format!("MULTI;INCR a;{};INCR b;EXEC", middles[round % 3]);
+        callers.iter_mut().for_each(|caller| send(caller, &[&transaction[..]; 4].join(";")));
+        expect(&mut admin, "ACL SETUSER app resetkeys -dbsize", "+OK");
+        for reply in callers.iter_mut().flat_map(|caller| [(); 20].map(|()| next(caller))) {
+            assert!(!reply.starts_with("*[:") || !reply.contains('-'), "{transaction}: {reply}");
+        }
+    }
+}
+
+#[test]
 fn a_takeover_of_one_core_does_not_cut_the_script_short_on_the_others() {
     let (begins, waits) =
         ("redis.call('INCR', KEYS[1])", &format!("redis.call('INCR', KEYS[1]) {AWAIT_SIGN}"));

@@ -101,6 +101,14 @@ impl AccessControl {
         std::mem::replace(&mut self.kept, user)
     }
 
+    /// Keeps the rules of `client` if this core has learned newer ones in the middle of its request.
+    pub fn keep_outdated_rules(&mut self, client: &Client) {
+        let own = client.user();
+        if self.kept.is_none() && self.users.by_id(own.id()).is_none_or(|user| !Arc::ptr_eq(user, own)) {
+            self.kept = Some(own.clone());
+        }
+    }
+
     /// Whether there are such rules, and they permit a command.
     pub fn kept_rules_permit(&self, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
         self.kept.as_ref().is_some_and(|kept| self.permits_user(kept.id(), db, command, args))

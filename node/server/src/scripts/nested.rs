@@ -241,6 +241,12 @@ fn run_data_for_script(
     slot: Option<Slot>,
     context: ExecContext,
 ) -> CommandResult {
+    // The script keeps the rules with which it began, also for the patterns of SORT.
+    let user = core.scripting.running().and_then(|running| running.user.as_ref());
+    let is_permitted = user.is_some_and(|user| {
+        command.reads_unnamed_keys() && user.check_reading_every_key(context.db.into(), &command, args)
+    });
+    let context = ExecContext { user: context.user.filter(|_| !is_permitted), ..context };
     match core.coordinator.is_open() {
         true => run_data_across_cores(core, reply, command, args, context),
         false => core.run_data(reply, command, args, slot, context),

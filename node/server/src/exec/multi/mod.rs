@@ -65,6 +65,9 @@ fn run_queue(
         let args = &Args::from_buffers(&words, &queued.args);
         let (mark, user) = (client.reply().mark(), client.user().id());
         let context = ExecContext { may_block: false, ..context_of(core, client) };
+        if core.coordinator.is_open() {
+            core.access.keep_outdated_rules(client);
+        }
         let outcome = scripts::check_lock_is_kept(core)
             .and_then(|()| permissions::permit_in_exec(core, client, queued.command, args))
             .and_then(|()| core.call_once(client, queued.command, args, slot, context));

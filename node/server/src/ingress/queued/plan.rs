@@ -104,7 +104,9 @@ impl Plan {
         if is_message(command) {
             return self.add_message(core, &header, args);
         }
-        if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) {
+        // Even a GET without `*` is checked against the ACL rules, which could change before its piece runs.
+        let is_checked = command.reads_unnamed_keys() && (2..args.len()).any(|at| args.is(at, "get"));
+        if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) || is_checked {
             return None;
         }
         let (mut owners, may_fill) = (Cores::new(), may_fill(command));
