@@ -49,6 +49,7 @@ enum Obstacle {
     Empty,
     OutOfStep,
     OutOfSync,
+    StreamStuck,
     WaitingDelay,
     Expired,
     WaitingVotes,
@@ -127,6 +128,9 @@ impl Cluster {
             probe::mark(Mark::ReplicaIsOutOfSync);
             self.ask_for_newer_set(now);
             return self.stand_back(Obstacle::OutOfSync, now);
+        }
+        if self.replication.hides_offset && self.replication.link_up {
+            return self.stand_back(Obstacle::StreamStuck, now);
         }
         if may_lag && self.is_data_too_old(now) {
             return self.log_obstacle(Obstacle::DataAge, now);
@@ -421,6 +425,9 @@ impl Cluster {
             }
             Obstacle::OutOfSync => {
                 "I'm not an in-sync replica, so I may be missing acknowledged writes. CLUSTER FAILOVER FORCE accepts that."
+            }
+            Obstacle::StreamStuck => {
+                "The last writes of my primary are waiting for a script that cannot be killed."
             }
             Obstacle::WaitingDelay => "Waiting the delay before I can start a new failover.",
             Obstacle::Expired => "Failover attempt expired.",

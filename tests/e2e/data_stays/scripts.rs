@@ -335,3 +335,44 @@ fn a_replica_applies_what_it_has_received_when_its_master_dies() {
     expect(&mut caller, "CLUSTER FAILOVER TAKEOVER", "+OK");
     wait_until("it serves the last write", || ask(&replica, "GET b") == "new");
 }
+
+/// A server whose first core is a replica of the other process. Its siblings are enough to elect it.
+fn with_mixed_roles() -> (Server, Process) {
+    let args = [&EAGER[..], &["--cluster-node-timeout", "1000", "--cluster-role-balance", "off"]].concat();
+    let (server, master) = (Server::start(3, &args), ringmaster(1, &args));
+    attach(&master, &server.process);
+    wait_until("it knows all cores", || ask(&master, "GET a").starts_with("MOVED"));
+    assert_eq!(ask(&master, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    wait_until("the roles are swapped", || master.info("connected_slaves") == "1");
+    let (id, mut writer) = (ask(&master, "CLUSTER MYID"), Client::connect(master.port));
+    for mut voter in [server.core(1), server.core(2)] {
+        wait_until("the voters know", || voter.line("CLUSTER SLOTS").to_string().contains(&id));
+    }
+    expect(&mut writer, "SET b old;WAIT 1 0", ":1");
+    (server, master)
+}
+
+#[test]
+fn a_replica_keeps_what_it_has_received_until_a_script_that_wrote_on_a_sibling_ends() {
+    for restarts in [false, true] {
+        let (server, mut master) = with_mixed_roles();
+        let (mut caller, mut replica) = (server.client_on(0), server.core(0));
+        send(&mut caller, &format!("EVAL {SCRIPT} 1 a"));
+        wait_until("the script is suspended", || replica.line("PING").text().starts_with("BUSY"));
+        let mut writer = Client::connect(master.port);
+        expect(&mut writer, "SET b new", "+OK");
+        expect(&mut writer, "PING", "+PONG");
+        master.kill();
+        wait_until("an election is due", || {
+            ["waiting for a script", "election won"].iter().any(|text| server.process.log().contains(text))
+        });
+        if restarts {
+            master.restart(&[]).unwrap();
+            wait_until("the empty master waits", || master.log().contains("Waiting for the replica"));
+        }
+        expect(&mut replica, "AUTH nobody wrong", "-WRONGPASS");
+        assert_eq!(next(&mut caller), ":2");
+        wait_until("it has taken over", || is_master(&server.process));
+        wait_until("it serves the last write", || replica.line("GET b").text() == "new");
+    }
+}

@@ -277,7 +277,12 @@ impl Core {
 
     /// Tells the state machine how far replication has come, and who may use the bus.
     pub fn update_cluster_facts(&mut self) {
-        self.cluster.set_replication(self.replication.facts());
+        let mut facts = self.replication.facts();
+        if replication::is_stream_stuck(self) {
+            // It cannot take over yet, and a master that has restarted with older data must wait for that.
+            (facts.offset, facts.hides_offset) = (0, true);
+        }
+        self.cluster.set_replication(facts);
         group::update_facts(self);
         self.node.update_policy(&self.env, &mut self.cluster);
         cluster_node::trunks::configure(self);

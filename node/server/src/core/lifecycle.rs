@@ -209,6 +209,10 @@ impl Core {
     /// Removes a closed client and everything that refers to it.
     pub fn free_client(&mut self, index: u32) {
         if self.clients.get(index).is_some_and(Client::is_master) {
+            // It comes here again when its stream is applied.
+            if replication::is_stream_stuck(self) {
+                return;
+            }
             replication::finish_kept_stream(self);
         }
         if let Some(client) = self.clients.take_at(index) {

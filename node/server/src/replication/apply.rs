@@ -83,7 +83,7 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
     client.count_input(data.len(), core.env.steady_ms());
     let now = core.env.bus_now();
-    if let Some(upstream) = &mut core.replication.upstream {
+    if let Some(upstream) = core.replication.upstream.as_mut().filter(|_| !data.is_empty()) {
         upstream.source.master.heard_ms = now;
     }
     let mut inbound = mem::take(&mut core.replication.inbound);
@@ -113,6 +113,11 @@ pub fn apply_kept_stream(core: &mut Core) {
         clients.put(client);
         clients.queue_flush(session.index);
     }
+}
+
+/// Whether the stream waits for a script that cannot be killed, because its request writes on a sibling.
+pub fn is_stream_stuck(core: &Core) -> bool {
+    !core.replication.inbound.input.is_empty() && core.scripting.is_unkillable()
 }
 
 /// Applies the kept stream before the link ends, since the master may be gone for good. That kills the script.

@@ -10,12 +10,15 @@ use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
 use crate::replication::upstream::Link;
-use crate::replication::{Replication, Scope, Stream};
+use crate::replication::{Replication, Scope, Stream, finish_kept_stream, is_stream_stuck};
 
 /// Sends PINGs and acknowledgements, closes dead connections, and begins full synchronizations that are due.
 pub fn cron(core: &mut Core) {
-    if let Err(why) = check_master_link(core) {
+    if let Err(why) = check_master_link(core)
+        && !is_stream_stuck(core)
+    {
         warning!("{why}");
+        finish_kept_stream(core);
         reconnect(core);
     }
     let period_s = u64::from(core.env.config().replication.repl_ping_replica_period);

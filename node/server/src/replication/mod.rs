@@ -49,8 +49,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 pub use apply::{
-    ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, panic_if_configured,
-    receive_stream,
+    ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, is_stream_stuck,
+    panic_if_configured, receive_stream,
 };
 use base::NodeId;
 use cluster::SlotSet;

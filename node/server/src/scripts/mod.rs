@@ -397,9 +397,14 @@ impl Scripting {
         Ok(())
     }
 
+    /// Whether a script is suspended that [`Scripting::abort`] would let go on.
+    pub fn is_unkillable(&self) -> bool {
+        self.is_suspended() && (self.must_finish() || self.running().is_some_and(|running| running.is_dirty))
+    }
+
     /// Marks the suspended script to be killed, whatever started it. Returns false if there is none, or its request writes.
     pub fn abort(&mut self) -> bool {
-        !self.must_finish() && self.kill(false).or_else(|_| self.kill(true)).is_ok()
+        !self.is_unkillable() && self.kill(false).or_else(|_| self.kill(true)).is_ok()
     }
 
     /// The arguments of the command that started the suspended script, the script's name, and its run time in ms.
