@@ -376,3 +376,16 @@ fn a_replica_keeps_what_it_has_received_until_a_script_that_wrote_on_a_sibling_e
         wait_until("it serves the last write", || replica.line("GET b").text() == "new");
     }
 }
+
+#[test]
+fn a_replica_that_is_elected_kills_the_script_that_keeps_it_busy() {
+    for core in [0, 1] {
+        let (server, mut master) = with_mixed_roles();
+        let (mut caller, mut replica) = (server.client_on(core), server.core(0));
+        send(&mut caller, &format!("EVAL_RO \"{AWAIT_SIGN}\" 0"));
+        wait_until("the script is suspended", || replica.line("PING").text().starts_with("BUSY"));
+        master.kill();
+        assert!(next(&mut caller).starts_with("-ERR Script killed"));
+        wait_until("it takes writes", || replica.line("SET b new").text() == "OK");
+    }
+}

@@ -17,7 +17,7 @@ use crate::core::Core;
 use crate::group;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
-use crate::{blocking, cluster_node, migration, pubsub, replication, storage, writes};
+use crate::{blocking, cluster_node, migration, pubsub, replication, scripts, storage, writes};
 
 impl Core {
     /// Runs the due timers of the cluster state machine and applies their effects.
@@ -143,6 +143,7 @@ impl Core {
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
+                scripts::abort_for_promotion(self);
                 replication::unfollow(self);
                 // The old master may have synced keys that it had imported.
                 self.aof.hurry();

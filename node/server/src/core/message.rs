@@ -133,6 +133,8 @@ pub enum Message {
     Missed { is_repeated: bool },
     /// What made a request of the receiver wait for the sender may be over.
     RetryTransactions,
+    /// The sender has become a master while a suspended script of a sibling keeps it busy.
+    BusyCoreIsPromoted,
     /// It is the receiver's turn at the coordinator lock.
     Turn,
     /// Shares that the replies of the receiver wait for are now in the AOFs, or in the replication stream of the process.

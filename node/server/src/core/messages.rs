@@ -10,7 +10,7 @@ use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
-use crate::{blocking, defrag, ingress, metrics, migration, pubsub, replication, search, tracking};
+use crate::{blocking, defrag, ingress, metrics, migration, pubsub, replication, scripts, search, tracking};
 
 impl Core {
     /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
@@ -89,6 +89,7 @@ impl Core {
                     self.coordinator.note_answer(core);
                     self.resume_paused();
                 }
+                Message::BusyCoreIsPromoted => scripts::abort_for_sibling(self),
                 Message::Turn => {
                     self.coordinator.begin_turn(&mut self.clients);
                     self.blocked.retry_postponed();

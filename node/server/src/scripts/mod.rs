@@ -66,7 +66,10 @@ pub use crate::scripts::nested::NOT_LOCAL;
 pub use crate::scripts::prepare::is_function;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
-pub use crate::scripts::resume::{DEMOTED, end_killed_script, outlive_master, run_slice, set_siblings_busy};
+pub use crate::scripts::resume::{
+    DEMOTED, abort_for_promotion, abort_for_sibling, end_killed_script, outlive_master, run_slice,
+    set_siblings_busy,
+};
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
 use crate::scripts::running::{RunningScript, SuspendedScript};
 

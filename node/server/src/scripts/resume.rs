@@ -5,11 +5,13 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use commands::{Args, Error};
 use resp::Reply;
+use runtime::log::warning;
 use smallvec::SmallVec;
 
 use crate::client::pause::MAY_WRITE;
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::exec::multi::resume_transaction;
 use crate::scripts::drive::{TimeLimit, end_script, run_steps};
 use crate::scripts::running::Continuation;
@@ -30,6 +32,24 @@ pub const DEMOTED: Error = Error::new(
 pub fn end_killed_script(core: &mut Core) {
     while core.scripting.running().is_some_and(RunningScript::is_killed) {
         run_slice(core);
+    }
+}
+
+/// Kills the script that keeps this core busy, unless it has written. The shard would have a master that answers only BUSY.
+pub fn abort_for_promotion(core: &mut Core) {
+    while core.scripting.abort() {
+        warning!("This replica becomes a primary. Killing the running script.");
+        end_killed_script(core);
+    }
+    if core.scripting.suspended_at_sibling.is_some() {
+        core.mesh.send_to_all(|| Message::BusyCoreIsPromoted);
+    }
+}
+
+/// The same for a script of this core that keeps a sibling busy.
+pub fn abort_for_sibling(core: &mut Core) {
+    if core.scripting.running().is_some_and(|running| running.is_cross_core) && core.scripting.abort() {
+        warning!("Another core becomes a primary. Killing the running script.");
     }
 }
 
