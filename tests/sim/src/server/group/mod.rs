@@ -342,6 +342,11 @@ pub async fn check(world: &'static World) {
 
 /// Takes the master away for good. The others must take writes, and still have the `wanted` lists.
 async fn survive(world: &'static World, wanted: &[Vec<usize>]) {
+    // A member that is shutting down can look healthy, and would be a second loss. But a shutdown can also be called off.
+    let deadline = kernel::now() + PATIENCE / 4;
+    while world.machines.iter().any(|machine| machine.is_asked_to_end()) && kernel::now() < deadline {
+        kernel::sleep(4 * POLL).await;
+    }
     let master = eventually(async || healed(world).await).await;
     let how = Dice::new(world.setup.seed).pick(&[Ending::Crash, Ending::PowerCut]);
     faults::crash(world, master, how, 3 * PATIENCE);
