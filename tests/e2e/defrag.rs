@@ -89,7 +89,7 @@ fn slots_from_a_sibling_are_compacted_without_a_second_copy() {
     // An idle core can sleep for as long as several passes take.
     assert_eq!(source.line("DEBUG PAUSE-CRON 1"), Value::ok());
     let peak = memory_of(server.pid(), "VmHWM");
-    assert!(waste(&mut client) > empty + 20 * MIB);
+    wait_until("the deleted keys count as waste", || waste(&mut client) > empty + 20 * MIB);
     assert_eq!(client.line("CONFIG SET activedefrag yes active-defrag-cycle-min 25"), Value::ok());
     wait_until("the memory is back", || waste(&mut client) < empty + 10 * MIB);
     let new_peak = memory_of(server.pid(), "VmHWM");
