@@ -54,8 +54,8 @@ pub struct Replication {
     /// For a replica without that stream: whether the master has gone on without it. False if the stream may have ended
     /// with the master.
     pub left_behind: bool,
-    /// For a replica: its offset is 0 only to keep clients away while it loads a snapshot. It still has its old data. With
-    /// the link up, it has received writes instead that it cannot apply yet.
+    /// For a replica: it announces the offset 0, but still has its old data. Either it is loading a snapshot, or, if
+    /// `link_up`, it has received writes that it cannot apply yet.
     pub hides_offset: bool,
     /// The position of the data, also if `offset` is lower because they have diverged from those of the master.
     pub position: Position,
