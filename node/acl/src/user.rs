@@ -179,10 +179,12 @@ impl User {
         Err(worst)
     }
 
-    /// Whether the user may run a command that also reads keys not named in its arguments (BY and GET of SORT).
-    pub fn check_reading_every_key(&self, database: u32, found: &CommandRef, args: &Args<'_>) -> bool {
-        let mut selectors = self.selectors();
-        selectors.any(|selector| selector.check(database, found, args).is_ok() && selector.reads_every_key())
+    /// Whether a command may read keys that it does not name (BY and GET of SORT), and the user may not read every key with it.
+    #[inline]
+    pub fn denies_patterns(&self, database: u32, found: &CommandRef, args: &Args<'_>) -> bool {
+        let allows =
+            |selector: &Selector| selector.check(database, found, args).is_ok() && selector.reads_every_key();
+        found.reads_unnamed_keys() && !self.selectors().any(allows)
     }
 
     /// The patterns of the keys of database 0 that the user may read, if a command finds them by itself.

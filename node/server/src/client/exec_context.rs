@@ -22,6 +22,9 @@ pub struct ExecContext {
     pub no_touch: bool,
     /// The user whose permissions apply; `None` if nothing must be checked.
     pub user: Option<UserId>,
+    /// See [`acl::User::denies_patterns`]. It is decided with the other permissions, because the core that runs the command may
+    /// know newer rules than those of the rest of its request.
+    pub denies_patterns: bool,
     /// Whether the keys that it reads are remembered (CLIENT TRACKING).
     pub tracks: bool,
     /// Whether it counts as a call in the statistics. If a command runs in parts on several cores, each part adds only
@@ -40,6 +43,7 @@ impl ExecContext {
             may_block: false,
             no_touch: false,
             user: None,
+            denies_patterns: false,
             tracks: false,
             counts: true,
         }

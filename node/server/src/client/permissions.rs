@@ -109,9 +109,9 @@ impl AccessControl {
         }
     }
 
-    /// Whether there are such rules, and they permit a command.
+    /// Whether there are earlier rules, and they permit a command.
     pub fn kept_rules_permit(&self, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
-        self.kept.as_ref().is_some_and(|kept| self.permits_user(kept.id(), db, command, args))
+        self.kept.as_ref().is_some_and(|kept| kept.check_in(db.into(), &command, args).is_ok())
     }
 
     /// The login of a new client: the default user.
@@ -127,24 +127,6 @@ impl AccessControl {
     /// ACL LOG.
     pub fn log_mut(&mut self) -> &mut acl::Log {
         &mut self.log
-    }
-
-    /// Whether the rules of `user` permit a command. A denial is neither counted nor logged.
-    pub fn permits_user(&self, user: UserId, db: DbIndex, command: CommandRef, args: &Args<'_>) -> bool {
-        self.user(user).is_some_and(|user| user.check_in(db.into(), &command, args).is_ok())
-    }
-
-    /// Whether `user` may run a command that may read keys it does not name. Such a command needs permission to read
-    /// every key.
-    pub fn may_read_every_key(
-        &self,
-        user: UserId,
-        db: DbIndex,
-        command: CommandRef,
-        args: &Args<'_>,
-    ) -> bool {
-        let may = |user: &Arc<User>| user.check_reading_every_key(db.into(), &command, args);
-        !command.reads_unnamed_keys() || self.user(user).is_some_and(may)
     }
 
     /// The user of a session, with its present rules.

@@ -2,7 +2,7 @@
 
 use base::Slot;
 use commands::table::{CommandRef, Group, Run};
-use commands::{Args, CommandResult, Ctx, DatabaseChange, Origin, table};
+use commands::{Args, CommandResult, DatabaseChange, Origin, table};
 use resp::Reply;
 use runtime::clock::TscInstant;
 
@@ -130,6 +130,7 @@ impl Core {
             may_block: true,
             no_touch: client.is_no_touch(),
             user,
+            denies_patterns: false,
             tracks,
             counts: true,
         }
@@ -147,6 +148,13 @@ impl Core {
     ) -> CommandResult {
         let noted = self.telemetry.log_mark();
         self.clients.begin_command(client);
+        let denies = |id| {
+            self.access.user(id).is_none_or(|user| user.denies_patterns(context.db.into(), &command, args))
+        };
+        let context = ExecContext {
+            denies_patterns: command.reads_unnamed_keys() && context.user.is_some_and(denies),
+            ..context
+        };
         let outcome = match command.run {
             Run::Data(_) if self.coordinator.is_open() => {
                 // If it blocks, a sibling may serve it, which cannot look at the client. A master has no user.
@@ -191,8 +199,6 @@ impl Core {
         if command.group == Group::Generic && self.cluster.has_open_slots() {
             self.data.check_other_database(&self.cluster, command, args, context)?;
         }
-        let reads_every_key =
-            context.user.is_none_or(|user| self.access.may_read_every_key(user, context.db, command, args));
         let (start, before, mark) = (self.telemetry.timer().begin(), reply.len(), reply.mark());
         let selected = self.data.select(context.db);
         if self.data.snapshots().is_active() {
@@ -206,8 +212,8 @@ impl Core {
         if let Some(slot) = slot.filter(|_| self.telemetry.counts_slots() && !command.keys.is_empty()) {
             self.telemetry.bill_slot(slot);
         }
-        let ctx = self.data.begin_command(args, slot, context, self.env.now_ms(), reply, &mut self.random);
-        let mut ctx = Ctx { reads_every_key, ..ctx };
+        let mut ctx =
+            self.data.begin_command(args, slot, context, self.env.now_ms(), reply, &mut self.random);
         let outcome = handler(&mut ctx, args);
         let is_complete = match self.data.effects_mut().long_reply.take() {
             Some(rest) => complete_reply(self, &Begun { command, args, context, start, mark }, reply, rest),

@@ -41,7 +41,7 @@ pub(super) fn send_parts(
     for ((slot, words), owner) in parts.iter().zip(owners) {
         let header = Header {
             counts: false,
-            ..header_of(&core.tracking, client, Kind::Run, command, *slot, reply_seq)
+            ..header_of(&core.tracking, client, Kind::Run, command, args, *slot, reply_seq)
         };
         match owner {
             Some(sibling) => send_request(core, &header, &Args::new(words), sibling),

@@ -180,7 +180,7 @@ fn run_parts(
     entry: ReplyEntry,
 ) {
     let (own, reply_seq) = (core.env.index(), core.clients.reserve_reply(client, entry));
-    let header = header_of(&core.tracking, client, Kind::Part, command, Slot::ZERO, reply_seq);
+    let header = header_of(&core.tracking, client, Kind::Part, command, args, Slot::ZERO, reply_seq);
     cores.iter().filter(|one| **one != own).for_each(|sibling| send_request(core, &header, args, *sibling));
     if cores.contains(&own) {
         let part = reply_of_part(core, client, command, args, (client.session(), reply_seq));
@@ -248,7 +248,7 @@ fn collect_reports(
     let missing = core.env.process().core_count() - 1;
     let pending = PendingReport::new(Box::new(report), merge_reports, missing, kind, words);
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Report(Box::new(pending)));
-    let header = header_of(&core.tracking, client, Kind::Report, command, Slot::ZERO, reply_seq);
+    let header = header_of(&core.tracking, client, Kind::Report, command, args, Slot::ZERO, reply_seq);
     core.mesh.siblings().for_each(|sibling| send_request(core, &header, args, sibling));
     Ok(())
 }

@@ -66,7 +66,8 @@ pub fn forward(
     }
     let reply_seq = core.clients.reserve_reply(client, ReplyEntry::Pending);
     let kind = if via == Via::Asking { Kind::Asking } else { Kind::Run };
-    let header = Header { warrant, ..header_of(&core.tracking, client, kind, command, slot, reply_seq) };
+    let header =
+        Header { warrant, ..header_of(&core.tracking, client, kind, command, args, slot, reply_seq) };
     client.set_ahead(Ahead::InSlot(slot));
     if via == Via::Gate {
         if core_index != header.session.core {
@@ -105,13 +106,9 @@ pub fn send_large_request(core: &mut Core) {
 
 /// Makes `core_index` forget the watched keys and the blocked command of a client of this core.
 pub fn forget_remote(core: &mut Core, client: &Client, core_index: u16) {
-    let command = table::find(b"unwatch").expect("the table has UNWATCH");
-    send_request(
-        core,
-        &header_of(&core.tracking, client, Kind::Forget, command, Slot::ZERO, 0),
-        &Args::new(&[]),
-        core_index,
-    );
+    let (command, args) = (table::find(b"unwatch").expect("the table has UNWATCH"), &Args::new(&[]));
+    let header = header_of(&core.tracking, client, Kind::Forget, command, args, Slot::ZERO, 0);
+    send_request(core, &header, args, core_index);
 }
 
 /// Drops the commands of a killed client that still wait, here or at a sibling. They could undo the writes of its successor.
@@ -139,6 +136,7 @@ pub(super) fn header_of(
     client: &Client,
     kind: Kind,
     command: CommandRef,
+    args: &Args<'_>,
     slot: Slot,
     reply_seq: u32,
 ) -> Header {
@@ -151,6 +149,8 @@ pub(super) fn header_of(
         session: client.session(),
         reply_seq,
         user: client.user().id(),
+        denies_patterns: !client.may_run_everything()
+            && client.user().denies_patterns(client.db().into(), &command, args),
         tracks: client.tracks_reads() && tracking.remembers(client.index()),
         counts: kind != Kind::Part,
         may_refuse: !client.undoes_pop(),

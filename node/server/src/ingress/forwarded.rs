@@ -323,9 +323,9 @@ fn run_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
 /// On whose behalf a frame runs.
 #[inline]
 pub(super) fn context_of(header: &Header, may_block: bool) -> ExecContext {
-    let Header { session, db, no_touch, tracks, counts, .. } = *header;
-    let (reply_seq, user) = (Some(header.reply_seq), Some(header.user));
-    ExecContext { session, reply_seq, db, origin: Origin::Ingress, may_block, no_touch, user, tracks, counts }
+    let Header { session, db, no_touch, denies_patterns, tracks, counts, .. } = *header;
+    let (reply_seq, user, origin) = (Some(header.reply_seq), Some(header.user), Origin::Ingress);
+    ExecContext { session, reply_seq, db, origin, may_block, no_touch, user, denies_patterns, tracks, counts }
 }
 
 fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) -> CommandResult {

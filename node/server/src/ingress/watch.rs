@@ -40,7 +40,7 @@ pub fn watch_on_process(
         };
         let db = client.db();
         client.open_transaction().watch_at(core_index, db, key);
-        let header = header_of(&core.tracking, client, Kind::Watch, command, key_slot(key), reply_seq);
+        let header = header_of(&core.tracking, client, Kind::Watch, command, args, key_slot(key), reply_seq);
         send_request(core, &header, &Args::new(&[args[0], key]), core_index);
         // The reads that usually follow take the same way, so they need not wait for the reply.
         if let KeySlots::In(slot) = slots {

@@ -217,7 +217,7 @@ impl Data {
             random,
             origin: context.origin,
             may_block: context.may_block,
-            reads_every_key: true,
+            reads_every_key: !context.denies_patterns,
             // Later commands of its client may be queued behind a forwarded command, unless it came as a large request.
             may_offload_decode: context.may_block && (context.reply_seq.is_none() || args.are_all_shared()),
             decoded,

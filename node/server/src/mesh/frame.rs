@@ -67,6 +67,8 @@ pub struct Header {
     pub step: u32,
     /// The user whose permissions apply.
     pub user: UserId,
+    /// See [`ExecContext::denies_patterns`](crate::client::exec_context::ExecContext::denies_patterns).
+    pub denies_patterns: bool,
     /// Whether the keys read are remembered for client-side caching.
     pub tracks: bool,
     /// Whether the command counts in the statistics. False for parts of a command that is counted by the sender.
@@ -148,9 +150,9 @@ pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
 pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     let mut fixed = [0u8; FIXED_LEN];
     fixed[0] = header.kind as u8;
-    let Header { tracks, counts, no_touch, may_refuse, is_limited, .. } = *header;
+    let Header { tracks, counts, no_touch, may_refuse, is_limited, denies_patterns, .. } = *header;
     let (is_resp3, is_confined) = (header.proto == Proto::Resp3, header.warrant.is_some());
-    let flags = [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited];
+    let flags = [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited, denies_patterns];
     fixed[1] = (0..).zip(flags).map(|(bit, is_set)| u8::from(is_set) << bit).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
     fixed[4..6].copy_from_slice(&header.slot.number().to_le_bytes());
@@ -213,7 +215,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         7 => Kind::Report,
         _ => Kind::Forget,
     };
-    let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited] =
+    let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited, denies_patterns] =
         std::array::from_fn(|bit| fixed[1] >> bit & 1 != 0);
     let session = SessionId {
         core: u16::from_le_bytes(number(fixed, 26)),
@@ -236,6 +238,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         warrant: is_confined.then(|| u32::from_le_bytes(number(fixed, 35))),
         no_touch,
         is_limited,
+        denies_patterns,
         hops: fixed[28],
         step: u32::from_le_bytes(number(fixed, 31)),
         db: u16::from_le_bytes(number(fixed, 29)),
@@ -361,6 +364,7 @@ mod tests {
             warrant: Some(6),
             no_touch: false,
             is_limited: true,
+            denies_patterns: true,
             db: 3,
             hops: 2,
             step: 4,

@@ -2,10 +2,12 @@
 //!
 //! The order of checks follows Redis and its scripting manual.
 
+use std::sync::Arc;
+
+use acl::User;
 use base::Slot;
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, Origin, table};
-use resp::Reply;
 use runtime::clock::TscInstant;
 use scripting::{Call, PropagateTo};
 
@@ -75,11 +77,16 @@ fn run_words(
     };
     let Some(running) = core.scripting.running() else { return Err(Obstacle::State(DENIED)) };
     let caller = running.caller;
-    let context = ExecContext { may_block: false, db: running.db, ..caller.context };
+    let denies_patterns =
+        running.user.as_ref().is_some_and(|user| user.denies_patterns(running.db.into(), &command, &args));
+    let context = ExecContext { may_block: false, db: running.db, denies_patterns, ..caller.context };
     let mark = reply.mark();
     let outer = core.propagation.set_targets(targets);
     let outcome = match command.run {
-        Run::Data(_) => run_data_for_script(core, reply, command, &args, slot, context),
+        Run::Data(_) if core.coordinator.is_open() => {
+            run_data_across_cores(core, reply, command, &args, context)
+        }
+        Run::Data(_) => core.run_data(reply, command, &args, slot, context),
         Run::Server(kind) => run_with_internal_client(core, reply, kind, command, &args, context),
         Run::Container => return Err(Obstacle::State(UNKNOWN)),
     };
@@ -138,7 +145,8 @@ fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result
 /// Whether the script's user may run the command.
 pub fn script_may_run(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
     let Some(running) = core.scripting.running() else { return false };
-    running.caller.context.user.is_none_or(|user| core.access.permits_user(user, running.db, command, args))
+    let permits = |user: &Arc<User>| user.check_in(running.db.into(), &command, args).is_ok();
+    running.caller.context.user.is_none() || running.user.as_ref().is_some_and(permits)
 }
 
 /// Runs a server command for a script. It uses the internal client, so that it cannot change the caller's
@@ -229,28 +237,6 @@ fn check_slot(core: &mut Core, demand: Demand, args: &Args<'_>) -> Result<Option
         return Err(OTHER_SLOT);
     }
     Ok(Some(slot))
-}
-
-/// Runs a data command on the keys of this core, or in a cross-core transaction on those of any core.
-#[inline]
-fn run_data_for_script(
-    core: &mut Core,
-    reply: &mut Reply,
-    command: CommandRef,
-    args: &Args<'_>,
-    slot: Option<Slot>,
-    context: ExecContext,
-) -> CommandResult {
-    // The script keeps the rules with which it began, also for the patterns of SORT.
-    let user = core.scripting.running().and_then(|running| running.user.as_ref());
-    let is_permitted = user.is_some_and(|user| {
-        command.reads_unnamed_keys() && user.check_reading_every_key(context.db.into(), &command, args)
-    });
-    let context = ExecContext { user: context.user.filter(|_| !is_permitted), ..context };
-    match core.coordinator.is_open() {
-        true => run_data_across_cores(core, reply, command, args, context),
-        false => core.run_data(reply, command, args, slot, context),
-    }
 }
 
 /// In a cross-core transaction: asks the owners of a command's keys whether it may run.

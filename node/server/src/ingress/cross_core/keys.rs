@@ -78,11 +78,6 @@ pub fn run_data_across_cores(
     args: &Args<'_>,
     context: ExecContext,
 ) -> CommandResult {
-    // The core that runs a SORT may know newer rules than those of the rest of its request.
-    let is_permitted = |user| {
-        command.reads_unnamed_keys() && core.access.may_read_every_key(user, context.db, command, args)
-    };
-    let context = ExecContext { user: context.user.filter(|user| !is_permitted(*user)), ..context };
     let request = Request { command, words: args, proto: reply.proto, context };
     match confirmed_slot(core, command, args).filter(|_| !context.may_block) {
         Some((slot, core_index)) if core_index == core.env.index() => {

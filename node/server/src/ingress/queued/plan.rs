@@ -41,7 +41,7 @@ impl Plan {
         args: &Args<'_>,
     ) -> Option<Plan> {
         let mut plan = Plan::new(Steps::new(false), predecessor(core, client));
-        plan.add(core, header_of(&core.tracking, client, Kind::Queued, command, Slot::ZERO, 0), args)?;
+        plan.add(core, header_of(&core.tracking, client, Kind::Queued, command, args, Slot::ZERO, 0), args)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
     }
@@ -68,7 +68,7 @@ impl Plan {
                 client.user().check_in(client.db().into(), &queued.command, args).ok()?;
             }
             let header =
-                header_of(&core.tracking, client, kind, queued.command, slot.unwrap_or(Slot::ZERO), 0);
+                header_of(&core.tracking, client, kind, queued.command, args, slot.unwrap_or(Slot::ZERO), 0);
             plan.add(core, Header { step, ..header }, args)?;
         }
         if transaction.has_writes() {
@@ -104,9 +104,7 @@ impl Plan {
         if is_message(command) {
             return self.add_message(core, &header, args);
         }
-        // Even a GET without `*` is checked against the ACL rules, which could change before its piece runs.
-        let is_checked = command.reads_unnamed_keys() && (2..args.len()).any(|at| args.is(at, "get"));
-        if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) || is_checked {
+        if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) {
             return None;
         }
         let (mut owners, may_fill) = (Cores::new(), may_fill(command));
