@@ -89,7 +89,7 @@ impl Core {
                     self.coordinator.note_answer(core);
                     self.resume_paused();
                 }
-                Message::BusyCoreIsPromoted => scripts::abort_for_sibling(self),
+                Message::BusyCoreIsPromoted => scripts::abort_for_sibling(self, core),
                 Message::Turn => {
                     self.coordinator.begin_turn(&mut self.clients);
                     self.blocked.retry_postponed();

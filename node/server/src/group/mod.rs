@@ -23,7 +23,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use base::NodeId;
 use cluster::Cluster;
 use config::Config;
-use runtime::log::warning;
 
 pub use self::drive::{begin, files_loaded, update_facts};
 pub use self::file::{adopt_layout, load};
@@ -230,9 +229,8 @@ pub fn keep_up(core: &mut Core) {
         adopt_status(core);
     }
     // The group would have no master until a client of this former replica has its reply.
-    if core.group.status.is_elected && core.scripting.abort() {
-        warning!("This member becomes the primary. Killing the running script.");
-        scripts::end_killed_script(core);
+    if core.group.status.is_elected {
+        scripts::abort_request(core, "This member becomes the primary");
     }
 }
 

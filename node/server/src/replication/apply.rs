@@ -124,11 +124,8 @@ pub fn is_stream_stuck(core: &Core) -> bool {
 pub fn finish_kept_stream(core: &mut Core) {
     core.replication.inbound.is_ending = true;
     apply_kept_stream(core);
-    while !core.replication.inbound.input.is_empty() && core.scripting.abort() {
-        warning!(
-            "The link with the primary is closing. Killing the running script to apply the last writes."
-        );
-        scripts::end_killed_script(core);
+    let reason = "The link with the primary is closing, and its last writes must be applied";
+    if !core.replication.inbound.input.is_empty() && scripts::abort_request(core, reason) {
         apply_kept_stream(core);
     }
 }

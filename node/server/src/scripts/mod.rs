@@ -53,6 +53,7 @@ use bytes::Bytes;
 use commands::{Error, table};
 use config::Config;
 pub use libraries::{LibraryChange, LibraryScope};
+use runtime::log::warning;
 use scripting::{Catalog, Engine, Settings, Usage, Version};
 
 use crate::client::connection::Client;
@@ -67,7 +68,7 @@ pub use crate::scripts::prepare::is_function;
 pub use crate::scripts::prepare::run_script;
 pub use crate::scripts::reach::Reach;
 pub use crate::scripts::resume::{
-    DEMOTED, abort_for_promotion, abort_for_sibling, end_killed_script, outlive_master, run_slice,
+    DEMOTED, abort_for_promotion, abort_for_sibling, abort_request, outlive_master, run_slice,
     set_siblings_busy,
 };
 pub use crate::scripts::running::{Caller, RemainingExec, ScriptKind};
@@ -376,6 +377,9 @@ impl Scripting {
 
     /// Keeps the rest of a transaction with its suspended script.
     pub fn keep_exec(&mut self, rest: RemainingExec) {
+        if rest.is_aborted {
+            self.abort("Its transaction was aborted");
+        }
         if let Some(suspended) = &mut self.suspended {
             suspended.rest = Some(rest);
         }
@@ -405,9 +409,15 @@ impl Scripting {
         self.is_suspended() && (self.must_finish() || self.running().is_some_and(|running| running.is_dirty))
     }
 
-    /// Marks the suspended script to be killed, whatever started it. Returns false if there is none, or its request writes.
-    pub fn abort(&mut self) -> bool {
-        !self.is_unkillable() && self.kill(false).or_else(|_| self.kill(true)).is_ok()
+    /// Marks the suspended script to be killed, whatever started it, and those of its transaction that are suspended later.
+    /// Returns false if there is none, or its request writes.
+    fn abort(&mut self, reason: &str) -> bool {
+        let is_aborted = !self.is_unkillable() && self.kill(false).or_else(|_| self.kill(true)).is_ok();
+        if let Some(suspended) = self.suspended.as_mut().filter(|_| is_aborted) {
+            warning!("{reason}. Killing the running script.");
+            suspended.rest.iter_mut().for_each(|rest| rest.is_aborted = true);
+        }
+        is_aborted
     }
 
     /// The arguments of the command that started the suspended script, the script's name, and its run time in ms.

@@ -5,7 +5,6 @@ use std::time::Duration;
 use base::probe::{self, Mark};
 use commands::{Args, Error};
 use resp::Reply;
-use runtime::log::warning;
 use smallvec::SmallVec;
 
 use crate::client::pause::MAY_WRITE;
@@ -28,28 +27,28 @@ pub const DEMOTED: Error = Error::new(
     "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)",
 );
 
-/// Runs a script that was marked to be killed until it has ended.
-pub fn end_killed_script(core: &mut Core) {
+/// Kills the suspended script, unless its request writes, and runs that request to its end. `reason` is for the log. Returns
+/// whether there was such a script.
+pub fn abort_request(core: &mut Core, reason: &str) -> bool {
+    let is_aborted = core.scripting.abort(reason);
     while core.scripting.running().is_some_and(RunningScript::is_killed) {
         run_slice(core);
     }
+    is_aborted
 }
 
-/// Kills the script that keeps this core busy, unless it has written. The shard would have a master that answers only BUSY.
+/// Kills the script that keeps this core busy, here or on a sibling. The shard would have a master that answers only BUSY.
 pub fn abort_for_promotion(core: &mut Core) {
-    while core.scripting.abort() {
-        warning!("This replica becomes a primary. Killing the running script.");
-        end_killed_script(core);
-    }
+    abort_request(core, "This replica becomes a primary");
     if core.scripting.suspended_at_sibling.is_some() {
         core.mesh.send_to_all(|| Message::BusyCoreIsPromoted);
     }
 }
 
-/// The same for a script of this core that keeps a sibling busy.
-pub fn abort_for_sibling(core: &mut Core) {
-    if core.scripting.running().is_some_and(|running| running.is_cross_core) && core.scripting.abort() {
-        warning!("Another core becomes a primary. Killing the running script.");
+/// The same for a script of this core that keeps the sibling `promoted` busy. It ends in its next time slice.
+pub fn abort_for_sibling(core: &mut Core, promoted: u16) {
+    if core.coordinator.has_claimed(promoted) {
+        core.scripting.abort("Another core becomes a primary");
     }
 }
 

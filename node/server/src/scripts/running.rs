@@ -134,6 +134,8 @@ pub struct RemainingExec {
     pub reply: Reply,
     /// What the client gets in its place after a demotion: an error for each command.
     pub failure: Option<Reply>,
+    /// The server has killed one of its scripts, and waits for its end.
+    pub is_aborted: bool,
 }
 
 /// How a suspended script goes on.

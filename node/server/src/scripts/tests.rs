@@ -84,7 +84,7 @@ fn the_server_does_not_abort_the_script_of_a_transaction_that_writes() {
         core.request(client, first);
         core.request_words(client, &["EVAL", ENDLESS, "1", "b"]);
         assert_eq!(core.request(client, "EXEC"), "");
-        assert_eq!(core.scripting.abort(), is_aborted, "{first}");
+        assert_eq!(core.scripting.abort("A test"), is_aborted, "{first}");
     }
 }
 

@@ -46,6 +46,7 @@ fn run_transaction(core: &mut Core, client: &mut Client, transaction: Transactio
             len,
             reply,
             failure: None,
+            is_aborted: false,
         });
     }
 }
