@@ -208,3 +208,16 @@ fn a_little_garbage_opens_no_server_that_is_far_over_its_limit() {
         assert!(client.read().and(client.read()).unwrap().text().starts_with("OOM"));
     }
 }
+
+#[test]
+fn the_garbage_of_a_sibling_does_not_either() {
+    let (_server, mut client) = cache(2, "noeviction", 15);
+    let members = |part: u32| (0..1000).map(|n| format!(" {part}:{n}")).collect::<String>();
+    client.lines((0..100).map(|part| format!("SADD a{}", members(part))));
+    let writes = String::from_iter((0..20).map(|n| format!("SETRANGE {{b}}{n} 1000000 x\r\n")));
+    client.send(
+        format!("MULTI\r\nSETRANGE b 50000000 x\r\nUNLINK a\r\nEXEC\r\nEXISTS a\r\n{writes}").as_bytes(),
+    );
+    let replies = Vec::from_iter((0..25).map(|_| client.read().unwrap()));
+    assert!(replies[5..].iter().all(|reply| reply.text().starts_with("OOM")), "{replies:?}");
+}

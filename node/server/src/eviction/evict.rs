@@ -14,7 +14,9 @@ use crate::eviction::choice::{
     best_core, find_candidate, must_not_evict, own_candidates, protects_all_keys, publish_offer,
     score_of_siblings,
 };
-use crate::eviction::memory::{counted_memory, excess, is_far_over_limit, publish_memory, settle};
+use crate::eviction::memory::{
+    counted_memory, excess, is_far_over_limit, is_full_without_garbage, publish_memory, settle,
+};
 use crate::scheduler::SLICE;
 use crate::telemetry::Telemetry;
 use crate::writes::{evict_key, in_database};
@@ -64,6 +66,8 @@ pub fn make_room(core: &mut Core) {
         match evict_for(core, time_limit(tenacity)) {
             // The garbage may be much less than the excess.
             EvictionResult::MoreToEvict => is_far_over_limit(core) && protects_all_keys(core),
+            // A command that has passed a gate does not wait for the sibling.
+            EvictionResult::WaitingFor(_) => is_full_without_garbage(core) && protects_all_keys(core),
             result => result == EvictionResult::NothingToEvict,
         }
     } else {

@@ -84,6 +84,11 @@ pub fn is_far_over_limit(core: &mut Core) -> bool {
     excess(core) > core.eviction.limit.bytes / 4 && !must_not_evict(core)
 }
 
+/// Whether the cores without garbage exceed the limit by themselves, so that freeing it cannot be enough.
+pub(super) fn is_full_without_garbage(core: &Core) -> bool {
+    core.shared.memory.counted_without_garbage() > core.eviction.limit.bytes
+}
+
 /// Whether less than an eighth of `maxmemory` is free.
 pub fn is_near_limit(core: &mut Core) -> bool {
     excess(core) > -(core.eviction.limit.bytes / 8)

@@ -67,6 +67,13 @@ impl SharedMemory {
         siblings.map(|(_, account): (u16, _)| account.used.load(Relaxed)).sum()
     }
 
+    /// The memory that counts toward `maxmemory` on the cores that have no garbage.
+    pub(super) fn counted_without_garbage(&self) -> i64 {
+        let accounts =
+            self.accounts.iter().filter(|account| account.offer[0].load(Relaxed) != Offer::GARBAGE);
+        accounts.map(|account| account.counted.load(Relaxed)).sum()
+    }
+
     /// Publishes the memory of `core`, and clears `paid` bytes of its debt.
     pub(super) fn publish(&self, core: u16, used: u64, counted: i64, paid: i64) {
         let account = self.of(core);
