@@ -22,6 +22,14 @@ fn idle_replica(master: &Server, core: u16) -> kit::Client {
     client
 }
 
+/// The same for one whose socket is full, so that no other core can send to it.
+fn clogged_replica(master: &Server, core: u16) -> kit::Client {
+    let (replica, mut writer) = (idle_replica(master, core), master.client_on(core));
+    assert_eq!(writer.call(&["SET", "b", &"v".repeat(20 << 20)]), Value::ok());
+    expect(&mut writer, "WAIT 1 0", ":1");
+    replica
+}
+
 /// A master of three cores whose stream has begun, and its replica.
 fn pair() -> (Server, Server) {
     let (master, replica) = (Server::start(3, &[]), Server::start(1, &[]));
@@ -29,12 +37,17 @@ fn pair() -> (Server, Server) {
     (master, replica)
 }
 
+/// The core of such a master that has the connection of the replica.
+fn sender_of(master: &Server) -> u16 {
+    let line = master.client().line("CLIENT LIST TYPE replica").text();
+    (line.split(['=', ' ']).nth(1).unwrap().parse::<u16>().unwrap() - 1) % 3
+}
+
 #[test]
 fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
     let (master, _replica) = pair();
-    let line = master.client().line("CLIENT LIST TYPE replica").text();
-    let id: u16 = line.split(['=', ' ']).nth(1).unwrap().parse().unwrap();
-    let (sender, busy) = ((id - 1) % 3, id % 3);
+    let sender = sender_of(&master);
+    let busy = (sender + 1) % 3;
     let (mut writer, mut listener) = (master.client_on(sender), master.client_on(busy));
     expect(&mut listener, "PSUBSCRIBE other:*", "*[");
     let (_slow, key) = (master.stall(busy, "1000"), ["b", "c", "a"][usize::from(sender)]);
@@ -43,9 +56,27 @@ fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
 }
 
 #[test]
-fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
+fn writes_reach_a_replica_while_the_core_with_its_connection_is_busy() {
+    let (master, replica) = pair();
+    let (sender, mut copy) = (sender_of(&master), replica.client());
+    let others = [1, 2].map(|step| (sender + step) % 3);
+    let mut writers = others.map(|core| (master.client_on(core), ["b", "c", "a"][usize::from(core)]));
+    expect(&mut master.client_on(sender), "SET first 1;WAIT 1 0", ":1");
+    let _slow = master.stall(sender, "1000");
+    for count in 1..=500 {
+        writers
+            .iter_mut()
+            .for_each(|(writer, key)| expect(writer, &format!("INCR {key}"), &format!(":{count}")));
+    }
+    for (_, key) in writers {
+        wait_until("the replica has all", || copy.line(&format!("GET {key}")).text() == "500");
+    }
+}
+
+#[test]
+fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy_in_the_middle_of_a_send() {
     let (master, _replica) = pair();
-    let _others = [0, 1].map(|core| idle_replica(&master, core));
+    let _others = (idle_replica(&master, 0), clogged_replica(&master, 1));
     let (mut reader, _slow) = (master.core(2), master.stall(1, "1000"));
     let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();
     writer.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
@@ -61,7 +92,7 @@ fn writes_are_not_acknowledged_while_the_core_of_a_replica_is_busy() {
 #[test]
 fn not_even_the_first_write_is_acknowledged_once_that_core_counts_as_stuck() {
     let (master, _replica) = pair();
-    let (_idle, _slow) = (idle_replica(&master, 1), master.stall(1, "1000"));
+    let (_idle, _slow) = (clogged_replica(&master, 1), master.stall(1, "1000"));
     // A core counts as stuck after 100 ms, by the clock that also ends this wait.
     assert!(!master.core(2).line("BLPOP {a}never 0.15").to_string().starts_with('-'));
     let mut writer = TcpStream::connect(("127.0.0.1", master.process.port + 2)).unwrap();

@@ -4,7 +4,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use cluster::ClientTransport;
 use runtime::ring::{Op, Token};
-use socket2::SockRef;
+use socket2::{SockRef, Socket};
 use tls::session::TlsSession;
 
 use crate::client::connection::Client;
@@ -50,6 +50,11 @@ impl Client {
     /// The descriptor, for the ring.
     pub fn fd(&self) -> RawFd {
         self.endpoint.descriptor.as_raw_fd()
+    }
+
+    /// A second handle of its socket, unless that carries TLS.
+    pub fn plain_socket(&self) -> Option<Socket> {
+        (!self.endpoint.tls).then(|| self.endpoint.descriptor.try_clone().ok()).flatten().map(Socket::from)
     }
 
     /// The token for an operation on its socket.

@@ -15,6 +15,7 @@ use crate::replication::process::is_whole;
 use crate::replication::replicas::{
     Filter, MEMBER_CAPABILITY, NODE_CAPABILITY, Readiness, Replica, ReplicaState,
 };
+use crate::replication::senders::Attention;
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
@@ -105,6 +106,9 @@ pub(super) fn accept_replica(
     replica.note_seen(now_ms);
     let can_wait = replica.supports_eof_marker && !replica.snapshot_only;
     client.become_replica();
+    if scope == Scope::Process {
+        replica.attention = Attention::new(client.plain_socket());
+    }
     let limit = replica_output_limit(core.env.config()).hard_bytes;
     if !core.replication.change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
     {

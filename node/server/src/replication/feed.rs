@@ -14,7 +14,7 @@ use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::ReplicaState;
-use crate::replication::{Replication, Scope, senders};
+use crate::replication::{Replication, Scope, Stream, senders};
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;
@@ -137,9 +137,14 @@ impl Replication {
         })
     }
 
-    /// Notes that a send to the replica at `index` completed. While it receives a snapshot, that shows that it is alive.
+    /// Notes that a send to the replica `client` completed. While it receives a snapshot, that shows that it is alive.
     /// Later its acknowledgements do.
-    pub fn replica_send_done(&mut self, index: u32, now_ms: u64) {
+    pub fn replica_send_done(&mut self, client: &Client, now_ms: u64) {
+        let index = client.index();
+        // A slow command may come before the next `fill_replica`.
+        if client.unsent() == 0 && self.scope_of(index) == Scope::Process {
+            self.change_replica(index, |it| it.attention.is_drained = it.stage == ReplicaState::Online);
+        }
         if self.full_sync.is_busy {
             self.change_replica(index, |it| {
                 (it.stage == ReplicaState::Receiving).then(|| it.note_seen(now_ms))
@@ -197,7 +202,7 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
         (&mut core.replication, Instant::now());
     process.with(|shared| {
         shared.stream.trim(core.env.config().replication.repl_backlog_size);
-        let replicas = &mut shared.stream.replicas;
+        let Stream { replicas, backlog, .. } = &mut shared.stream;
         replicas.changes += u64::from(has_news);
         let change = replicas.changes;
         for replica in replicas.connections_mut() {
@@ -210,6 +215,10 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
                 }
             } else if has_news && (replica.attention.note(change, now, is_stuck) || is_urgent) {
                 core.mesh.send(replica.core, || Message::ProcessStreamChanged);
+            }
+            let sent = backlog.as_ref().map_or(0, |backlog| senders::replace(replica, backlog, now));
+            if sent > 0 {
+                core.telemetry.count_write(sent, true);
             }
         }
         let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
@@ -241,7 +250,7 @@ fn copy_borrowed(core: &mut Core) {
 
 /// Puts the next part of its stream into the output of the replica at `index`, once everything before was sent.
 pub fn fill_replica(core: &mut Core, index: u32) {
-    let is_ready = |client: &&mut Client| !client.is_sending() && client.reply().is_empty();
+    let is_ready = |client: &&mut Client| !client.is_sending() && client.unsent() == 0;
     let Some(output) = core.clients.get_mut(index).filter(is_ready).map(Client::reply_mut) else {
         return;
     };
@@ -264,5 +273,6 @@ pub fn fill_replica(core: &mut Core, index: u32) {
             }
         }
         replica.cursor += output.len() as u64;
+        replica.attention.is_drained = output.is_empty();
     });
 }
