@@ -6,6 +6,7 @@
 extern crate skippable;
 
 mod aof;
+mod aof_full_disk;
 mod aof_rewrite;
 mod balance;
 mod bench;
