@@ -4,10 +4,11 @@ use std::fs;
 use std::io::Write;
 use std::path::PathBuf;
 
-use kit::{Value, copy_folder, run, wait_until};
+use kit::{Client, Value, copy_folder, run, wait_until};
 
 use crate::aof::{ALWAYS, command};
 use crate::dataset::{digest, server};
+use crate::one_server::{Server, expect};
 
 /// A file system of limited size, if the machine allows mounting one.
 struct SmallDisk(PathBuf);
@@ -87,4 +88,63 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
     let mut client = server.connect_when_ok();
     assert_eq!(client.line(&format!("EXISTS key:{acknowledged}")), Value::Integer(1));
     server.kill();
+}
+
+/// Two cores whose AOFs leave less than 1.5 MB of `disk`, which has about 8 MB. Their rewrites take two seconds.
+fn nearly_full(disk: &SmallDisk) -> (Server, Client) {
+    let dir = disk.0.display().to_string();
+    let options = ["--appendonly", "yes", "--save", "", "--enable-protected-configs", "yes", "--dir", &dir];
+    let server = Server::start(2, &options);
+    let (mut client, value) = (server.client(), "x".repeat(100_000));
+    client.lines((0..70).map(|n| format!("SET {{{}}}{} {value}", ["a", "b"][n % 2], n % 20)));
+    expect(&mut client, "MSET a 0 b 0;CONFIG SET rdb-key-save-delay 200000", "+OK");
+    (server, client)
+}
+
+/// Runs a transaction on both cores of which the part of the second does not fit.
+fn overfill(client: &mut Client) {
+    expect(client, "MULTI;SET a 1;SET b 1", "+QUEUED");
+    client.call(&["SET", "{a}large", &"y".repeat(1_500_000)]);
+    expect(client, "EXEC", "*[+OK");
+    wait_until("writes are refused", || client.line("DEL b2").text().starts_with("MISCONF"));
+}
+
+#[test]
+fn a_rewrite_makes_room_on_a_disk_that_has_become_full_meanwhile() {
+    let Some(disk) = SmallDisk::new(8 << 20) else { return };
+    let (mut server, mut client) = nearly_full(&disk);
+    expect(&mut client, "BGREWRITEAOF;MSET a 2 b 2;WAITAOF 1 0 0;MSET a 3 b 3;WAITAOF 1 0 0", "*[:1");
+    overfill(&mut client);
+    wait_until("writes are taken again", || client.line("SET after 1") == Value::ok());
+    server.crash_and_restart(&[]);
+    expect(&mut server.client(), "MGET a b after", "*[1, 1, 1]");
+}
+
+#[test]
+fn a_rewrite_that_waits_for_the_failed_write_of_a_sibling_gives_up_its_space() {
+    let Some(disk) = SmallDisk::new((8 << 20) + 4096) else { return };
+    let (server, mut client) = nearly_full(&disk);
+    overfill(&mut client);
+    let mut first = server.core(0);
+    expect(&mut first, "BGREWRITEAOF", "+Background");
+    wait_until("it has failed", || first.info("aof_last_bgrewrite_status") == "err");
+    assert_eq!(first.info("aof_rewrite_in_progress"), "0");
+}
+
+#[test]
+fn an_aof_that_moves_off_a_full_disk_loses_no_later_write_and_tears_no_transaction() {
+    for (starts_in_old, is_complete) in [(true, false), (false, false), (false, true)] {
+        let Some((old, new)) = SmallDisk::new((8 << 20) + 8192).zip(SmallDisk::new(32 << 20)) else { return };
+        let (mut server, mut client) = nearly_full(&old);
+        overfill(&mut client);
+        expect(&mut client, &format!("CONFIG SET dir {}", new.0.display()), "+OK");
+        let mut takes_write = || client.line("MSET a 2 b 2") == Value::ok();
+        if is_complete {
+            wait_until("writes are taken again", &mut takes_write);
+        }
+        let expected = if takes_write() { "*[2, 2]" } else { "*[0, 0]" };
+        server
+            .crash_and_restart(&["--dir", &if starts_in_old { &old } else { &new }.0.display().to_string()]);
+        expect(&mut server.client(), "MGET a b", expected);
+    }
 }

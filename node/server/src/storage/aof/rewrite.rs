@@ -12,6 +12,7 @@ use ::aof::Format;
 use base::probe::{self, Mark};
 use commands::Error;
 use config::{Config, reason};
+use futures_lite::future::zip;
 use recovery::dumps::BASE_CORE;
 use runtime::executor;
 use runtime::log::{notice, warning};
@@ -23,6 +24,7 @@ use crate::storage::aof::State;
 use crate::storage::aof::barrier::{secure_aofs, secure_siblings};
 use crate::storage::aof::base::CommandFormat;
 use crate::storage::aof::links::Links;
+use crate::storage::aof::writer::Writer;
 use crate::storage::rdb::files::{write_and_rename, write_temporary};
 use crate::storage::snapshots::{begin_snapshot, begin_snapshot_as};
 use crate::storage::{Aof, temporary_path};
@@ -82,8 +84,11 @@ async fn rewrite_in_background(
     temporary: PathBuf,
     incremental_sync: bool,
 ) {
-    let is_installed = write_temporary(&core, id, &temporary, incremental_sync).await.is_ok()
-        && install_base(&core, id, &temporary)
+    // At the end, the disk may be too full for the later commands, and only the new base file can make room.
+    let (written, is_safe) =
+        zip(write_temporary(&core, id, &temporary, incremental_sync), secure(&core, id)).await;
+    let is_installed = written.is_ok()
+        && install_base(&core, id, &temporary, is_safe)
             .await
             .inspect_err(|e| {
                 warning!("Error trying to install the rewritten AOF: {}", reason(e));
@@ -96,22 +101,40 @@ async fn rewrite_in_background(
     executor::run_on_helper(move || drop(history)).await;
 }
 
-/// Replaces the old files with `temporary`, unless the rewrite is cancelled. The core goes on during the fsyncs.
-async fn install_base(core: &RefCell<Core>, id: SnapshotId, temporary: &Path) -> io::Result<()> {
+/// Waits until no start can cut off what the cores have appended so far. Returns false if that may not happen before the
+/// rewrite `id` has ended.
+async fn secure(core: &RefCell<Core>, id: SnapshotId) -> bool {
+    let is_full = |core: &Core| matches!(core.shared.aof_progress.error(), Some(libc::ENOSPC | libc::EDQUOT));
+    secure_aofs(core, |core| core.aof.records_rewrite(id) && !core.aof.needs_rewrite() && !is_full(core))
+        .await
+}
+
+/// Replaces the old files with `temporary`, unless the rewrite is cancelled. The core goes on during the fsyncs. What came before
+/// the snapshot `is_safe` if [`secure`] has said so.
+async fn install_base(
+    core: &RefCell<Core>,
+    id: SnapshotId,
+    temporary: &Path,
+    is_safe: bool,
+) -> io::Result<()> {
     let if_running = || Some(core.borrow_mut()).filter(|core| core.aof.rewrites.runs(id));
     let Some(drafts) = if_running().map(|mut core| core.aof.draft_manifests()) else { return Ok(()) };
     for draft in drafts? {
         executor::File::from_std(draft, 0).sync().await?;
     }
-    let is_wanted = |core: &Core| core.aof.is_recording() && core.aof.rewrites.runs(id);
-    let is_safe = secure_aofs(core, |core| is_wanted(core) && !core.aof.needs_rewrite()).await;
-    if !is_safe && is_wanted(&core.borrow()) {
-        secure_siblings(core, is_wanted).await;
+    let relies_on_later = core.borrow().data.snapshots().omits_keys(id);
+    let is_safe = is_safe && !relies_on_later || secure(core, id).await;
+    if !is_safe && core.borrow().aof.records_rewrite(id) {
+        if !core.borrow().aof.needs_rewrite() {
+            // The failed write may need the space of this file.
+            return Err(io::Error::from_raw_os_error(libc::ENOSPC));
+        }
+        secure_siblings(core, |core| core.aof.records_rewrite(id)).await;
     }
     let (is_routine, folder) = {
         let Some(mut core) = if_running() else { return Ok(()) };
         // A power failure must not keep such a base file without the deletion of these keys.
-        if core.data.snapshots().omits_keys(id) {
+        if relies_on_later {
             core.aof.flush()?;
         }
         (core.aof.is_in_force() && !core.aof.has_linked_files(), core.aof.put_base(temporary)?)
@@ -149,10 +172,11 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
 
 /// Takes the AOF to the folder that `dir` names now.
 fn move_aof(core: &mut Core) {
-    // The old files are incomplete, and their disk may never take the rest.
-    if !core.aof.is_in_force() || core.aof.has_error() {
+    if !core.aof.is_in_force() {
         return restart_aof(core);
     }
+    // The old disk may never take the rest.
+    core.aof.writer.iter_mut().for_each(Writer::give_up_failed_write);
     core.aof.cancel_rewrite(&mut core.data);
     let home = core.env.folder();
     if core.aof.move_to(&home).is_err() || must_wait(core) || begin_rewrite(core).is_err() {
@@ -238,6 +262,11 @@ fn due_growth(config: &Config, base_bytes: u64, current_bytes: u64) -> Option<u1
 }
 
 impl Aof {
+    /// Whether the rewrite `id` is in progress, and commands are appended behind its snapshot.
+    fn records_rewrite(&self, id: SnapshotId) -> bool {
+        self.is_recording() && self.rewrites.runs(id)
+    }
+
     /// Whether the last rewrite has succeeded; `None` while one is running or scheduled.
     pub fn rewrite_outcome(&self) -> Option<bool> {
         (!self.rewrites.is_running() && !self.rewrites.is_scheduled())
