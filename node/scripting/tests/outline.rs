@@ -16,7 +16,9 @@ const GRAMMAR: [(char, &str); 8] = [
          t['k'] = $K|u[#u + 1] = $K|table.insert($T, $K)|table.remove($T)|pcall(table.sort, $T)|f = $F|local f = $F|t.f = $F|m.f = $F|\
          pcall($F, $T, $K)|f($T, $K)|m.f($T, $K)|m:f($K)|local _, k = pcall($F, $T, $K)|local k, t = f($T, $K)|\
          function t:f(k) local u = self $B end t:f($K)|if $C then $B end|if $C then $B else $B end|\
-         for _ = 1, #ARGV do $B end|for _, k in pairs($T) do $B end|setmetatable($T, {__index = $T})|if $C then return $R end",
+         for _ = 1, #ARGV do $B end|for _, k in pairs($T) do $B end|setmetatable($T, {__index = $T})|if $C then return $R end|\
+         local u = {} for i, k in ipairs(KEYS) do table.insert(u, k) table.insert(u, ARGV[i]) end $B redis.pcall(@, unpack(u))|\
+         local t = {} for i = 1, #KEYS do t[#t + 1] = KEYS[i] t[#t + 1] = ARGV[2] end $B redis.pcall(@, unpack($T))",
     ),
     (
         'K',
@@ -74,6 +76,7 @@ fn fits(
         // `unpack` leaves out a nil at the end.
         ([Argument::Unknowns], _) | (_, []) => return true,
         ([Argument::Keys], _) => return words.iter().all(|word| keys.contains(word)),
+        ([Argument::Pairs], _) => return words.iter().step_by(2).all(|word| keys.contains(word)),
         ([argument, ..], [word, ..]) => (*argument, word),
         _ => return false,
     };
@@ -94,7 +97,7 @@ fn fits(
             rest.is_some_and(<[u8]>::is_empty)
         }
         Argument::Unknown => true,
-        Argument::Keys | Argument::Unknowns => false,
+        Argument::Keys | Argument::Pairs | Argument::Unknowns => false,
     };
     is_right && fits(&call[1..], &words[1..], keys, argv, joined)
 }
@@ -111,6 +114,7 @@ fn keep(outline: Option<Outline<'_>>) -> Option<[Calls; 2]> {
         Argument::Element(number) => Ok(Argument::Element(number)),
         Argument::Joined(index) => Ok(Argument::Joined(index)),
         Argument::Keys => Ok(Argument::Keys),
+        Argument::Pairs => Ok(Argument::Pairs),
         Argument::Unknown => Ok(Argument::Unknown),
         Argument::Unknowns => Ok(Argument::Unknowns),
     };

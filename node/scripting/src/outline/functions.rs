@@ -66,8 +66,9 @@ impl<'a> Reader<'_, 'a> {
             (Value::Pairs, [Value::Table(table, _)]) => return Some(Value::Loop(*table)),
             (Value::Getn, [Value::Table(Table::Keys | Table::Argv, _)]) => return Some(Value::Length),
             (Value::Unpack, [Value::Table(Table::List(list), _)]) => return Some(Value::Several(*list)),
+            (Value::Unpack, [Value::Table(Table::Pairs, _)]) => return Some(Value::Plain(Argument::Pairs)),
             (Value::Getn | Value::Next, [Value::Table(..)])
-            | (Value::Unpack, [Value::Table(Table::Argv | Table::List(_), _), ..]) => {}
+            | (Value::Unpack, [Value::Table(Table::Argv | Table::Pairs | Table::List(_), _), ..]) => {}
             (Value::Unpack, [Value::Table(..), ..]) => return Some(Value::Plain(Argument::Keys)),
             (Value::Tostring, [Value::Plain(Argument::Key(Some(number)))]) => {
                 return Some(Value::Plain(Argument::KeyOrUnknown(*number)));
@@ -82,7 +83,7 @@ impl<'a> Reader<'_, 'a> {
             (Value::Assert, _) => return self.further_arguments(values, 0),
             (Value::Insert, [table, value]) => self.append(*table, *value)?,
             (Value::Remove, [Value::Table(table, site), ..]) | (Value::Sort, [Value::Table(table, site)])
-                if !matches!(table, Table::Argv | Table::List(_)) =>
+                if !matches!(table, Table::Argv | Table::Pairs | Table::List(_)) =>
             {
                 return self.remove(*table, *site);
             }
@@ -102,7 +103,7 @@ impl<'a> Reader<'_, 'a> {
             call.push(match (self.role, self.escape(value)?) {
                 (Role::Stored, argument @ (Argument::Literal(_) | Argument::Integer(_))) => argument,
                 // They may be those of an earlier call.
-                (Role::Stored, Argument::Keys | Argument::Unknowns) => Argument::Unknowns,
+                (Role::Stored, Argument::Keys | Argument::Pairs | Argument::Unknowns) => Argument::Unknowns,
                 (Role::Stored, _) => Argument::Unknown,
                 (_, argument) => argument,
             });

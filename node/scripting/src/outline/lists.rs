@@ -1,7 +1,7 @@
 //! Values whose places are known: the `...` of a function, and tables such as `{'sadd', KEYS[1]}`, in which scripts collect
 //! the arguments of a command.
 
-use super::Argument::{Key, KeyOrUnknown, Keys, Literal};
+use super::Argument::{Key, KeyOrUnknown, Keys, Literal, Pairs};
 use super::tokens::Token::{Number, Symbol, Word};
 use super::{Reader, Site, Table, UNKNOWN, UNKNOWNS, Value};
 
@@ -45,7 +45,9 @@ impl<'a> Reader<'_, 'a> {
     /// The `...` of a function that has `named` parameters before it.
     pub(super) fn further_arguments(&mut self, arguments: &[Value<'a>], named: usize) -> Option<Value<'a>> {
         let is_open = arguments.last().is_some_and(|last| last.first() != Some(*last));
-        let values = self.flatten(&arguments[named.min(arguments.len() - usize::from(is_open))..])?;
+        let mut values = self.flatten(&arguments[named.min(arguments.len() - usize::from(is_open))..])?;
+        // The named parameters may have taken half a pair.
+        values.iter_mut().filter(|value| **value == Value::Plain(Pairs)).for_each(|value| *value = UNKNOWNS);
         Some(Value::Several(self.add_list(values)))
     }
 

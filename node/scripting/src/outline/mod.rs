@@ -9,6 +9,7 @@
 mod functions;
 mod joined;
 mod lists;
+mod pairs;
 mod records;
 #[cfg(test)]
 mod tests;
@@ -34,6 +35,8 @@ pub enum Argument<'a> {
     KeyOrUnknown(u32),
     /// Any number of elements of KEYS. Only the last argument can be that.
     Keys,
+    /// Any number of values, of which the first, the third and so on are elements of KEYS. Only the last argument can be that.
+    Pairs,
     /// The element of ARGV with this number, from 1.
     Element(u32),
     /// The string with this index in [`Outline::joined`].
@@ -231,6 +234,9 @@ impl<'a> Reader<'_, 'a> {
                 self.declare(name, Value::Closure(self.closures.len()))?;
                 return self.define(false).map(drop);
             }
+            if let Some((name, table)) = self.table_of_pairs() {
+                return self.declare(name, table);
+            }
             let names = self.list(Self::name)?;
             let values = if self.skip(Symbol("=")) { self.expressions()? } else { Vec::new() };
             names
@@ -310,7 +316,7 @@ impl<'a> Reader<'_, 'a> {
             ) => UNKNOWN,
             (Word("in"), [Value::Loop(table)] | [Value::Next, Value::Table(table, _)]) => {
                 // It may grow meanwhile.
-                if matches!(table, Table::Collected | Table::List(_)) {
+                if matches!(table, Table::Collected | Table::Pairs | Table::List(_)) {
                     self.note_unbounded();
                 }
                 table.element(UNKNOWN)

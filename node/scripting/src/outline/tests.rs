@@ -19,6 +19,7 @@ fn words(arguments: &[Argument<'_>], outline: &Outline<'_>) -> Vec<String> {
         Argument::Key(_) => "K".into(),
         Argument::KeyOrUnknown(number) => format!("K{number}?"),
         Argument::Keys => "K*".into(),
+        Argument::Pairs => "(K ?)*".into(),
         Argument::Element(at) => format!("ARGV{at}"),
         Argument::Unknown => "?".into(),
         Argument::Unknowns => "?*".into(),
@@ -408,5 +409,53 @@ fn only_one_level_of_loops_over_the_arguments_ends_soon() {
         "local t = {} t[1] = KEYS[1] for _, k in ipairs(t) do table.insert(t, k) end",
     ] {
         assert!(!read(code.as_bytes(), None).unwrap().ends_soon, "{code}");
+    }
+}
+
+#[test]
+fn keys_and_values_are_told_apart_only_if_no_value_can_get_to_the_place_of_a_key() {
+    let (each, counted) = ("for i, k in ipairs(KEYS) do", "for i = 1, #KEYS do");
+    for (before, header, [key, value], after, is_known) in [
+        ("", each, ["k", "ARGV[1]"], "", true),
+        ("", each, ["KEYS[i]", "ARGV[i + 2]"], "local n = #t", true),
+        ("", counted, ["KEYS[i]", "ARGV[i]"], "", true),
+        ("", counted, ["KEYS[i]", "'x'"], "", true),
+        ("", counted, ["ARGV[i]", "KEYS[i]"], "", false),
+        ("", counted, ["KEYS[i] .. 'x'", "1"], "", false),
+        ("", counted, ["KEYS[i]", "ARGV[3 - i]"], "", false),
+        ("", counted, ["KEYS[i]", "tonumber(ARGV[i])"], "", false),
+        ("", each, ["k", "ARGV[k]"], "", false),
+        ("", "for i = 1, #ARGV do", ["KEYS[i]", "1"], "", false),
+        ("", "for i, k in ipairs(ARGV) do", ["k", "1"], "", false),
+        ("", "for k, k in ipairs(KEYS) do", ["KEYS[k]", "1"], "", false),
+        ("", "for i, ARGV in ipairs(KEYS) do", ["ARGV", "ARGV[i]"], "", false),
+        ("local ipairs = cjson.decode", each, ["k", "1"], "", false),
+        ("KEYS[1] = 'x'", each, ["k", "1"], "", false),
+        ("ARGV[1] = nil", each, ["k", "ARGV[i]"], "", false),
+        ("", each, ["k", "1"], "t[1] = 'x'", false),
+        ("", each, ["k", "1"], "table.insert(t, KEYS[1])", false),
+        ("", each, ["k", "1"], "table.remove(t, 1)", false),
+        ("", each, ["k", "1"], "table.sort(t)", false),
+        ("", each, ["k", "1"], "t = {unpack(t, 2)}", false),
+    ] {
+        for body in [
+            format!("table.insert(t, {key}) table.insert(t, {value})"),
+            format!("t[#t + 1] = {key}; t[#t + 1] = {value};"),
+        ] {
+            let code =
+                format!("{before} local t = {{}} {header} {body} end {after} redis.call('mset', unpack(t))");
+            assert_eq!(outline(&code).unwrap(), if is_known { "mset (K ?)*" } else { "mset ?*" }, "{code}");
+        }
+    }
+    let filled = format!("local t = {{}} {each} t[#t + 1] = k t[#t + 1] = 1 end");
+    for (used, expected) in [
+        ("redis.call('del', unpack(t, 2))", "del ?*"),
+        ("redis.call('del', t[2], unpack(t), 1)", "del ? ? 1"),
+        ("local a, b = unpack(t) redis.call('del', b)", "del ?"),
+        ("for _, v in ipairs(t) do redis.call('del', v) end", "del ?"),
+        ("local u = {unpack(t)} redis.call('del', u[2])", "del ?"),
+        ("local function f(a, ...) redis.call('mset', ...) end f(unpack(t))", "mset ?*"),
+    ] {
+        assert_eq!(outline(&format!("{filled} {used}")).unwrap(), expected, "{used}");
     }
 }

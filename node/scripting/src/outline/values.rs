@@ -61,6 +61,8 @@ pub(super) enum Table {
     SomeKeys,
     /// It begins empty in each call, and the script adds only such elements.
     Collected,
+    /// It has such an element at each odd place; see [`pairs`](super::pairs).
+    Pairs,
     /// It has the values with this index in [`Reader::lists`].
     List(usize),
 }
@@ -74,7 +76,7 @@ impl Table {
         Value::Plain(match (self, index) {
             (Table::Keys, Value::Positive(at)) => Key(Some(at)),
             (Table::Argv, Value::Positive(at)) => Argument::Element(at),
-            (Table::Argv | Table::List(_), _) => Unknown,
+            (Table::Argv | Table::Pairs | Table::List(_), _) => Unknown,
             _ => Key(None),
         })
     }
@@ -85,7 +87,7 @@ impl<'a> Value<'a> {
     pub(super) fn first(self) -> Option<Value<'a>> {
         match self {
             Value::Plain(Keys) => Some(KEY),
-            Value::Plain(Unknowns) | Value::Several(_) => Some(UNKNOWN),
+            Value::Plain(Unknowns | Argument::Pairs) | Value::Several(_) => Some(UNKNOWN),
             Value::Loop(_) => None,
             value => Some(value),
         }
@@ -108,7 +110,8 @@ impl<'a> Value<'a> {
     /// What the variable at `place` gets from a list of expressions.
     pub(super) fn at(values: &[Value<'a>], place: usize) -> Option<Value<'a>> {
         match (values.get(place), values.last()) {
-            (Some(value), _) | (_, Some(value @ (Value::Plain(Keys | Unknowns) | Value::Loop(_)))) => {
+            (Some(value), _)
+            | (_, Some(value @ (Value::Plain(Keys | Argument::Pairs | Unknowns) | Value::Loop(_)))) => {
                 value.first()
             }
             _ => Some(Value::Nil),

@@ -213,6 +213,12 @@ mod tests {
             ("'GEORADIUS', KEYS[1], ARGV[1], ARGV[2], 5, 'km', 'COUNT', ARGV[3]", true),
             ("'GEORADIUSBYMEMBER', KEYS[1], ARGV[1], 5, 'km', 'STOREDIST', KEYS[2]", true),
             ("'JSON.MGET', KEYS[1], KEYS[2], '$'", true),
+            ("'MSETNX', unpack(pairs)", true),
+            ("'MSET', KEYS[1], 'a', unpack(pairs)", true),
+            ("'HSET', KEYS[1], unpack(pairs)", true),
+            ("'MSET', KEYS[1], unpack(pairs)", false),
+            ("'MSETEX', unpack(pairs)", false),
+            ("'DEL', unpack(pairs)", false),
             ("'JSON.MGET', KEYS[1], 'other', '$'", false),
             ("'DEL', KEYS[1], 'other'", false),
             ("'XINFO', 'GROUPS', ARGV[1]", false),
@@ -246,7 +252,8 @@ mod tests {
             ("'PUBLISH', KEYS[1], 'text'", false),
             ("ARGV[1], KEYS[1]", false),
         ] {
-            let body = format!("return redis.call({arguments})");
+            let pairs = "local pairs = {} for _, k in ipairs(KEYS) do table.insert(pairs, k) table.insert(pairs, ARGV[1]) end";
+            let body = format!("{pairs} return redis.call({arguments})");
             core.scripting.engine.load_script(body.as_bytes(), false).unwrap();
             let is_confined = |keys: &[u8]| {
                 let words: [&[u8]; 5] = [b"EVAL", body.as_bytes(), keys, b"a", b"b"];

@@ -48,7 +48,9 @@ impl Source {
                 None | Some([Argument::Element(_), ..]) => Source::Unknown,
                 Some(parts) => Source::Joined(parts.iter().map(|part| Source::of(part, &[])).collect()),
             },
-            Argument::Integer(_) | Argument::Unknown | Argument::Unknowns => Source::Unknown,
+            Argument::Integer(_) | Argument::Pairs | Argument::Unknown | Argument::Unknowns => {
+                Source::Unknown
+            }
         }
     }
 
@@ -250,7 +252,7 @@ fn is_publish(name: &[u8]) -> bool {
 }
 
 fn has_known_len(call: &[Argument<'_>]) -> bool {
-    !matches!(call.last(), Some(Argument::Keys | Argument::Unknowns))
+    !matches!(call.last(), Some(Argument::Keys | Argument::Pairs | Argument::Unknowns))
 }
 
 /// The place of the argument after `keyword`, which is beyond the end if that is missing. `None` unless the text shows all
@@ -317,9 +319,11 @@ fn keys_of<'a>(spec: &KeySpec, call: &[Argument<'a>]) -> Vec<Argument<'a>> {
         return values;
     }
     let Some((first, end, step)) = places(spec, call) else { return vec![Argument::Unknown] };
-    let is_key = |at: &usize| {
-        matches!(call[*at], Argument::Keys | Argument::Unknowns)
-            || *at >= first && (at - first).is_multiple_of(step)
+    let is_in_step = |at: usize| at >= first && (at - first).is_multiple_of(step);
+    let key_at = |at: usize| match call[at] {
+        Argument::Pairs if step == 2 && is_in_step(at) => Some(Argument::Keys),
+        several @ (Argument::Keys | Argument::Pairs | Argument::Unknowns) => Some(several),
+        one => is_in_step(at).then_some(one),
     };
-    (0..call.len()).take_while(|at| *at <= end).filter(is_key).map(|at| call[at]).collect()
+    (0..call.len()).take_while(|at| *at <= end).filter_map(key_at).collect()
 }
