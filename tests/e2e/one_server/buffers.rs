@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::net::TcpStream;
 
-use kit::wait_until;
+use kit::{memory_of, wait_until};
 
 use super::{Server, expect, next, send};
 
@@ -54,4 +54,32 @@ fn the_query_buffer_limit_counts_queued_commands_and_spares_a_pipeline_that_only
         send(&mut client, &format!("GET {key}"));
         client.read().is_none()
     }));
+}
+
+#[test]
+fn long_replies_and_those_of_transactions_stop_at_the_output_limit_too() {
+    let reads = |keys: [&str; 2]| keys.map(|key| format!("LRANGE {key} 0 -1;")).concat().repeat(100);
+    let transaction = |keys, more| format!("MULTI;{}{more}INCR {{{}}}end;EXEC", reads(keys), keys[0]);
+    for request in [
+        format!("{}PING", reads(["a", "a"])),
+        transaction(["a", "a"], ""),
+        transaction(["b", "b"], ""),
+        transaction(["a", "b"], ""),
+        transaction(["a", "b"], "LMOVE a b LEFT LEFT;"),
+    ] {
+        let server = Server::start(2, &["--client-output-buffer-limit", "normal 4mb 0 0"]);
+        let (mut admin, mut client) = (server.client(), server.client_on(0));
+        let elements = format!(" {}", "x".repeat(100)).repeat(100);
+        admin.lines(["a", "b"].repeat(100).into_iter().map(|key| format!("RPUSH {key}{elements}")));
+        let before = memory_of(server.process.pid(), "VmHWM");
+        send(&mut client, &request);
+        wait_until("it is closed", || admin.info("client_output_buffer_limit_disconnections") != "0");
+        if request.starts_with("MULTI") {
+            wait_until("the transaction has run whole", || {
+                admin.line("EXISTS {a}end {b}end").to_string() == ":1"
+            });
+        }
+        let grown = memory_of(server.process.pid(), "VmHWM") - before;
+        assert!(grown < 40 << 20, "{grown} bytes for {}", &request[request.len() - 60..]);
+    }
 }

@@ -32,6 +32,21 @@ pub(super) fn check_output(core: &mut Core, index: u32) {
     }
 }
 
+/// Closes a client if the reply of its transaction, which begins at `start`, exceeds the hard limit. The transaction runs to its
+/// end, so this drops the reply of its last command, which begins at `mark`.
+#[inline]
+pub fn limit_transaction(core: &mut Core, client: &mut Client, start: usize, mark: resp::Mark) {
+    let limit = core.env.config().limits.client_output_buffer_limit[client.class()];
+    let is_sent = || client.role() == Role::Client && !client.is_internal() && !client.is_muted();
+    if limit.is_over_hard(client.reply().len().saturating_sub(start)) && is_sent() {
+        client.reply_mut().truncate(mark);
+        if !client.is_closed() {
+            close_slow_reader(client);
+            core.telemetry.count_output_buffer_disconnection();
+        }
+    }
+}
+
 /// The bytes of the stream that the replica at `index` has yet to get, and their limit.
 fn replica_backlog(core: &Core, index: u32) -> (u64, BufferLimit) {
     (core.replication.unsent_to_replica(index), replication::replica_output_limit(core.env.config()))

@@ -9,6 +9,7 @@ use runtime::clock::TscInstant;
 use runtime::executor;
 
 use crate::client::exec_context::ExecContext;
+use crate::client::limits::limit_of_all_clients;
 use crate::connections::log_clients::set_log_client;
 use crate::core::Core;
 use crate::keyspace::long_replies::OpenReply;
@@ -66,7 +67,11 @@ pub fn complete_reply(core: &mut Core, begun: &Begun<'_>, reply: &mut Reply, mut
 fn may_reply_later(core: &Core, context: ExecContext) -> bool {
     // An invalidation must not overtake the reply that it is about.
     let may_be_cached = context.tracks || core.tracking.prefixes() > 0;
+    // The limits of a client do not see these replies, of which a pipeline could otherwise have many on each core.
+    let has_limit = core.env.config().limits.client_output_buffer_limit[0].hard_bytes > 0
+        || limit_of_all_clients(&core.env).is_some();
     context.may_block
+        && !(has_limit && core.data.readers_of_long_replies().any(|session| session == context.session))
         && context.counts
         && !core.coordinator.is_open()
         && !may_be_cached

@@ -96,11 +96,11 @@ impl Ingress {
 }
 
 /// Closes a client whose replies from this core exceed its limits in one iteration, and drops the rest. Its own core would
-/// notice that only when a whole pipeline has run here.
+/// notice that only when a whole pipeline or transaction has run here. The reply of the last command begins at `mark`.
 #[inline]
-pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply) {
-    let session = header.session;
-    if reply.len() < COUNTED_MIN || !header.is_limited {
+pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply, mark: resp::Mark) {
+    let (session, len) = (header.session, reply.len() - reply.len_at(mark));
+    if len < COUNTED_MIN || !header.is_limited {
         return;
     }
     let (limit, of_all) =
@@ -111,7 +111,7 @@ pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply)
     let is_over = |bytes| limit.is_over_hard(bytes) || of_all.is_some_and(|most| bytes as u64 > most);
     let (bytes, is_closed) = core.ingress.answered.entry(session).or_default();
     if !is_over(*bytes) {
-        *bytes += reply.len();
+        *bytes += len;
         return;
     }
     if !std::mem::replace(is_closed, true) {
@@ -123,7 +123,7 @@ pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply)
             false => core.mesh.send(session.core, || Message::CloseClients(vec![session])),
         }
     }
-    reply.clear();
+    reply.truncate(mark);
     reply.raw(b"-ERR the command has run, but its reply exceeds the output buffer limit\r\n");
 }
 

@@ -173,7 +173,7 @@ fn try_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> 
     if !reply.is_empty() {
         core.telemetry.finish_request(reply.len());
         if header.kind == Kind::Run {
-            answers::limit_replies(core, header, reply);
+            answers::limit_replies(core, header, reply, (0, 0));
         }
         match core.overtakes_shares(header.command(), header.slot)
             && header.kind == Kind::Run

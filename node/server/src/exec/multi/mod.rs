@@ -17,6 +17,7 @@ use resp::Reply;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::transaction::{Queued, Transaction};
+use crate::connections::limits::limit_transaction;
 use crate::connections::permissions;
 use crate::core::Core;
 use crate::exec::write_deferred_pushes;
@@ -60,7 +61,7 @@ fn run_queue(
     context_of: impl Fn(&Core, &Client) -> ExecContext,
 ) -> bool {
     // A script of another client may be suspended. Commands that are allowed meanwhile do not wait for it.
-    let was_suspended = core.scripting.is_suspended();
+    let (was_suspended, start) = (core.scripting.is_suspended(), client.reply().len());
     while let Some(queued) = queue.pop_front() {
         let words = queued.words();
         let args = &Args::from_buffers(&words, &queued.args);
@@ -75,6 +76,7 @@ fn run_queue(
         if let Err(error) = outcome {
             core.telemetry.fail(client.reply_mut(), mark, &error);
         }
+        limit_transaction(core, client, start, mark);
         if client.user().id() != user {
             core.access.keep_rules(None);
         }

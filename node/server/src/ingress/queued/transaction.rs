@@ -44,7 +44,6 @@ pub(super) fn run_piece(
         if let Err(error) = run_whole(core, piece, &first, reply) {
             core.telemetry.fail(reply, (0, 0), &error);
         }
-        answers::limit_replies(core, &first, reply);
     } else {
         // See `client::assembly`.
         reply.raw(&piece.core.to_le_bytes());
@@ -123,6 +122,7 @@ fn run_steps(core: &mut Core, piece: &Piece, reply: &mut Reply) {
         }
         let len = reply.len() - reply.len_at(mark);
         core.telemetry.finish_request(len);
+        answers::limit_replies(core, &header, reply, mark);
     }
     core.end_batch();
     if is_shared {
