@@ -9,6 +9,7 @@ use kit::{Client, Value, copy_folder, run, wait_until};
 use crate::aof::{ALWAYS, command};
 use crate::dataset::{digest, server};
 use crate::one_server::{Server, expect};
+use crate::replication::process::follow;
 
 /// A file system of limited size, if the machine allows mounting one.
 struct SmallDisk(PathBuf);
@@ -24,6 +25,10 @@ impl SmallDisk {
         }
         mounted.then_some(SmallDisk(folder))
     }
+
+    fn path(&self) -> String {
+        self.0.display().to_string()
+    }
 }
 
 impl Drop for SmallDisk {
@@ -36,7 +41,7 @@ impl Drop for SmallDisk {
 #[test]
 fn a_full_disk_stops_writes_until_there_is_room() {
     let Some(disk) = SmallDisk::new(2 << 20) else { return };
-    let dir = disk.0.display().to_string();
+    let dir = disk.path();
     let mut server = server(&["--appendonly", "yes", "--appendfsync", "no", "--dir", &dir]);
     let mut client = server.connect_when_ok();
     client.line("SET before 1");
@@ -68,7 +73,7 @@ fn a_full_disk_stops_writes_until_there_is_room() {
 #[test]
 fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
     let Some(disk) = SmallDisk::new(1 << 20) else { return };
-    let dir = disk.0.display().to_string();
+    let dir = disk.path();
     let mut server = server(&[&ALWAYS[..], &["--dir", &dir]].concat());
     let mut client = server.connect_when_ok();
     let (value, mut acknowledged) = ("x".repeat(10_000), 0);
@@ -92,7 +97,7 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
 
 /// Two cores whose AOFs leave less than 1.5 MB of `disk`, which has about 8 MB. Their rewrites take two seconds.
 fn nearly_full(disk: &SmallDisk) -> (Server, Client) {
-    let dir = disk.0.display().to_string();
+    let dir = disk.path();
     let options = ["--appendonly", "yes", "--save", "", "--enable-protected-configs", "yes", "--dir", &dir];
     let server = Server::start(2, &options);
     let (mut client, value) = (server.client(), "x".repeat(100_000));
@@ -133,18 +138,79 @@ fn a_rewrite_that_waits_for_the_failed_write_of_a_sibling_gives_up_its_space() {
 
 #[test]
 fn an_aof_that_moves_off_a_full_disk_loses_no_later_write_and_tears_no_transaction() {
-    for (starts_in_old, is_complete) in [(true, false), (false, false), (false, true)] {
+    for is_complete in [false, true] {
         let Some((old, new)) = SmallDisk::new((8 << 20) + 8192).zip(SmallDisk::new(32 << 20)) else { return };
-        let (mut server, mut client) = nearly_full(&old);
+        let ((mut server, mut client), [old, new]) = (nearly_full(&old), [&old, &new].map(SmallDisk::path));
         overfill(&mut client);
-        expect(&mut client, &format!("CONFIG SET dir {}", new.0.display()), "+OK");
-        let mut takes_write = || client.line("MSET a 2 b 2") == Value::ok();
+        expect(
+            &mut client,
+            &format!("CONFIG SET rdb-key-save-delay {}", if is_complete { 0 } else { 9_000_000 }),
+            "+OK",
+        );
+        expect(&mut client, &format!("CONFIG SET dir {new}"), "+OK");
         if is_complete {
-            wait_until("writes are taken again", &mut takes_write);
+            wait_until("writes are taken again", || client.line("MSET a 2 b 2") == Value::ok());
+            expect(&mut client, "WAITAOF 1 0 0;MSET a 3 b 3", "+OK");
+            assert_eq!(server.process.log().matches("terminated with error").count(), 0);
+            server.process.kill();
+            assert!(server.process.restart(&["--dir", &old]).unwrap_err().contains("truncated or older"));
+        } else {
+            expect(&mut client, "MSET a 2 b 2", "-MISCONF");
         }
-        let expected = if takes_write() { "*[2, 2]" } else { "*[0, 0]" };
-        server
-            .crash_and_restart(&["--dir", &if starts_in_old { &old } else { &new }.0.display().to_string()]);
-        expect(&mut server.client(), "MGET a b", expected);
+        server.crash_and_restart(&["--dir", if is_complete { &new } else { &old }]);
+        expect(&mut server.client(), "MGET a b", if is_complete { "*[3, 3]" } else { "*[0, 0]" });
+    }
+}
+
+#[test]
+fn an_aof_moves_even_if_its_last_write_to_the_old_disk_fails() {
+    let Some((old, new)) = SmallDisk::new((8 << 20) + 12288).zip(SmallDisk::new(33 << 20)) else { return };
+    let (mut server, mut client) = nearly_full(&old);
+    expect(&mut client, "CONFIG SET rdb-key-save-delay 0;MULTI;SET b 1", "+QUEUED");
+    client.call(&["SET", "a", &"y".repeat(1_500_000)]);
+    expect(&mut client, &format!("CONFIG SET dir {};EXEC", new.path()), "*[+OK");
+    wait_until("it has moved", || {
+        ["aof_rewrite_in_progress", "aof_rewrite_scheduled"].map(|field| client.info(field)) == ["0", "0"]
+            && client.line("SET after 1") == Value::ok()
+    });
+    server.crash_and_restart(&["--dir", &new.path()]);
+    expect(&mut server.client(), "MGET b after", "*[1, 1]");
+}
+
+/// A master, and its replica on `disk`, which has about 1 MB, after a write that does not fit there.
+fn with_full_replica(disk: &SmallDisk) -> (Server, Server) {
+    let (master, replica) =
+        (Server::start(2, &[]), Server::start(2, &["--appendonly", "yes", "--dir", &disk.path()]));
+    follow(&replica, master.ingress);
+    let (mut client, mut copy) = (master.client(), replica.client());
+    expect(&mut client, "MSET a 1 b 1;WAITAOF 0 1 0", "*[:0, :1]");
+    client.call(&["MSET", "b", "2", "a", &"x".repeat(2 << 20)]);
+    wait_until("its AOF fails", || copy.info("aof_last_write_status") == "err");
+    (master, replica)
+}
+
+#[test]
+fn failover_does_not_choose_a_replica_whose_disk_is_full() {
+    let Some(disk) = SmallDisk::new((1 << 20) + 4096) else { return };
+    let (master, _replica) = with_full_replica(&disk);
+    let mut client = master.client();
+    expect(&mut client, "SET b 1;WAIT 1 0;FAILOVER TIMEOUT 300", "+OK");
+    wait_until("it has given up", || client.info("master_failover_state") == "no-failover");
+    expect(&mut client, "SET b 2", "+OK");
+}
+
+#[test]
+fn the_aof_of_a_replica_is_outdated_just_while_it_cannot_be_written() {
+    for gets_room in [false, true] {
+        let Some(disk) = SmallDisk::new((1 << 20) + 8192) else { return };
+        let (_master, mut replica) = with_full_replica(&disk);
+        let mark = disk.0.join(format!("{}/appendonlydir/appendonly.aof.outdated", replica.process.port + 1));
+        assert!(mark.exists());
+        if gets_room {
+            assert!(run("mount", &["-o", "remount,size=8m", &disk.path()]).status.success());
+            wait_until("the AOF is current", || !mark.exists());
+        }
+        replica.crash_and_restart(&[]);
+        expect(&mut replica.client(), "GET b", if gets_room { "2" } else { "1" });
     }
 }

@@ -21,6 +21,6 @@ mod tests;
 
 pub use directory::{Directory, Home, Role, boot_id};
 pub use files::{DataFiles, Operation, TEMPORARY, entries, name_of};
-pub use log::{Log, TURNED_OFF, Tail, read_manifest, size_without_zeros};
+pub use log::{DISK_ERROR, Log, TURNED_OFF, Tail, read_manifest, size_without_zeros};
 pub use plan::{Cut, Plan, Source, Step, plan};
 pub use refusal::{Refusal, without_aof};

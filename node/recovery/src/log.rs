@@ -19,6 +19,9 @@ const READ_BYTES: usize = 256 * 1024;
 /// The content of the mark of an outdated AOF after `appendonly no`. Otherwise it is empty.
 pub const TURNED_OFF: &[u8] = b"appendonly no\n";
 
+/// The extension of a second mark: the AOF is outdated only because its disk has not taken the writes.
+pub const DISK_ERROR: &str = "disk-error";
+
 /// The AOF of a core. The default is one that does not exist.
 #[derive(Default)]
 pub struct Log {
@@ -44,6 +47,8 @@ pub struct Log {
     pub is_outdated: bool,
     /// That is because the AOFs of all cores were being turned off.
     pub(crate) was_turned_off: bool,
+    /// See [`DISK_ERROR`].
+    pub(crate) has_disk_error: bool,
     /// It can be taken back to a point in time.
     pub has_timestamps: bool,
     /// Complete commands follow the end.
@@ -164,7 +169,8 @@ impl Log {
     pub(crate) fn at(manifest: PathBuf) -> Log {
         let mark = manifest.with_extension("outdated");
         let was_turned_off = std::fs::read(&mark).is_ok_and(|content| content == TURNED_OFF);
-        Log { is_outdated: mark.exists(), was_turned_off, manifest, ..Log::default() }
+        let has_disk_error = mark.with_extension(DISK_ERROR).exists();
+        Log { is_outdated: mark.exists(), was_turned_off, has_disk_error, manifest, ..Log::default() }
     }
 
     fn read(config: &Config, manifest: PathBuf, limit: Limit, is_alone: bool) -> Log {

@@ -9,6 +9,7 @@
 //! | A save | Temporary files that no manifest names | Deletes them |
 //! | The end of a save | The new manifest, and files that lack their names | Renames them |
 //! | Turning the AOF off | Logs of which only some are marked as outdated | Marks all, and cuts them to their last common state |
+//! | A disk error, or a move from such a disk | Logs of which some are marked for that | Cuts the others to them, or refuses if these have gone on |
 //! | Enabling the AOF, or a full sync | [`Operation::NewAofs`] | Goes back to the previous AOFs. If they are incomplete, to a later save. |
 //! | The same, after REPLICAOF NO ONE | Also the mark of a promotion | Refuses to be a master with the older data |
 //! | An import | [`Operation::Import`] | Imports again |
@@ -112,15 +113,18 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     if let Some(home) = homes.iter().find(is_between_aofs).filter(|_| !goes_back) {
         return Err(refusal::lost_note(&home.files, &homes[0].files));
     }
+    let are_all_outdated = homes.iter().all(|home| home.log.is_outdated);
     let member = |core: usize| {
         let Home { log, node, .. } = &homes[core];
         // An RDB file that says nothing about itself was put there on purpose.
         let is_restored = homes[core].aof().is_none() && dumps[core].is_some_and(|dump| dump.stamp == 0);
+        // Its core has gone on with the same data, so the logs that go on too are incomplete without it.
+        let is_outdated = log.is_outdated && (!log.has_disk_error || are_all_outdated);
         Member {
             history: &log.history,
             node,
             is_needed: needed[core] && !is_restored,
-            is_outdated: log.is_outdated || were_turned_off || goes_back && homes[core].has_previous_aof,
+            is_outdated: is_outdated || were_turned_off || goes_back && homes[core].has_previous_aof,
         }
     };
     let members = Vec::from_iter((0..homes.len()).map(member));

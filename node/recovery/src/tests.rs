@@ -60,6 +60,9 @@ const TABLE: &str = "
     aof           | run=1 tx          | run=1 outdated    | Aof, Aof
     aof           | run=1 tx outdated | run=1 outdated    | cut=1 Aof, Aof
     aof           | run=1 tx          | run=1 off         | cut=1 MarkOutdated Aof, MarkOutdated Aof
+    aof           | run=1 tx           | run=1 disk-error  | cut=1 Aof, Aof
+    aof           | run=1 tx #SAFE:1:1 | run=1 disk-error  | ! truncated or older
+    aof           | run=1 tx #SAFE:1:1 disk-error | run=1 disk-error | cut=1 Aof, Aof
     # Unfinished operations
     aof import      | run=1 set         |        | Aof, Nothing
     import          | run=1 set         |        | SetAofAside Nothing, Nothing
@@ -112,6 +115,7 @@ fn home(config: &Config, core: u64, text: &str) -> Home {
             "spare" => home.role = Role::Spare,
             "previous" => home.has_previous_aof = true,
             "outdated" => home.log.is_outdated = true,
+            "disk-error" => (home.log.is_outdated, home.log.has_disk_error) = (true, true),
             "off" => (home.log.is_outdated, home.log.was_turned_off) = (true, true),
             "parts" => home.parts.push("incr".to_owned()),
             "base" => home.has_manifest = true,

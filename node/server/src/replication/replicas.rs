@@ -22,7 +22,7 @@ pub enum Readiness {
     Asynchronous,
     /// It keeps the rules of `synchronous-replication`.
     Synchronous,
-    /// Its first AOF is not written yet, so a restart would bring back what it had before the full sync.
+    /// Its first AOF is not written yet, so a restart would bring back what it had before the full sync. Or its AOF fails.
     AwaitsAof,
 }
 

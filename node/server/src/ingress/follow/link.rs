@@ -230,7 +230,10 @@ impl Acks {
     fn next(&mut self, core: &mut Core, is_asked: bool) -> Option<Vec<u8>> {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
         self.note_fsyncs(core, offset);
-        let (now, ack) = (Instant::now(), ack_command(&core.env, offset, self.synced, confirms(core)));
+        // After FAILOVER it would refuse writes. A member stays in sync, because its disk could not store a vote for another set.
+        let can_lead = is_member(core) || !core.aof.has_error() && core.shared.aof_progress.error().is_none();
+        let synced = self.synced.filter(|_| can_lead);
+        let (now, ack) = (Instant::now(), ack_command(&core.env, offset, synced, confirms(core)));
         let awaits_fsync = is_asked && core.env.config().persistence.appendfsync != AppendFsync::No;
         (self.asked, self.last) = (if awaits_fsync { offset } else { self.asked }, Some(now));
         let is_known = self.sent.as_ref().is_some_and(|(sent, at)| *sent == ack && now - *at < INTERVAL);

@@ -15,14 +15,31 @@ use crate::storage::aof::writer::Writer;
 /// The time between two looks at the progress of the siblings.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// Waits until everything that the cores have appended is safe, but only as long as that `is_awaited`.
-/// Returns whether it is.
+/// Positions that are safe, each with its core.
+pub(super) struct Safe(Vec<(u16, u64)>);
+
+impl Safe {
+    /// Keeps a start from going back beyond them even on request.
+    pub(super) fn rely_on(&self, core: &Core) {
+        if !self.0.is_empty() {
+            core.shared.aof_progress.fix(&self.0);
+            core.env.process().wake_cores();
+        }
+    }
+}
+
+/// [`await_safe`] and [`Safe::rely_on`]. Returns whether the wait has succeeded.
 pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> bool) -> bool {
+    await_safe(core, is_awaited).await.inspect(|safe| safe.rely_on(&core.borrow())).is_some()
+}
+
+/// Waits until everything that the cores have appended is safe, but only as long as that `is_awaited`.
+pub(super) async fn await_safe(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> bool) -> Option<Safe> {
     let process = core.borrow().env.process().clone();
     let shared = core.borrow().shared.clone();
     let progress = &shared.aof_progress;
     if process.core_count() == 1 {
-        return true;
+        return Some(Safe(Vec::new()));
     }
     // This core publishes its position at the end of the iteration.
     executor::yield_now().await;
@@ -34,7 +51,7 @@ pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> boo
             |relation| progress.positions(relation).zip(&target).all(|(now, wanted)| now >= *wanted);
         while !reaches(goal) {
             if !is_awaited(&core.borrow()) {
-                return false;
+                return None;
             }
             // Fsyncs are of no use before the target is settled. A core whose AOF is off notices that only when it wakes.
             if !reaches(Relation::After) || progress.begin_round(process.clock().uptime_ms(), true) {
@@ -43,9 +60,7 @@ pub async fn secure_aofs(core: &RefCell<Core>, is_awaited: impl Fn(&Core) -> boo
             executor::sleep(POLL_INTERVAL).await;
         }
     }
-    progress.fix(&target);
-    process.wake_cores();
-    true
+    Some(Safe(target))
 }
 
 /// The same for a core whose fsync has failed. Nothing becomes safe before its new base file is in its place, so it waits

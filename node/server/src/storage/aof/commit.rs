@@ -161,8 +161,14 @@ fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
     if !grouped {
         mark_offset(core);
     }
-    if !grouped && !core.aof.write() && policy == AppendFsync::Always {
+    let has_failed = !grouped && !core.aof.write();
+    if has_failed && policy == AppendFsync::Always {
         fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
+    }
+    // A master refuses further writes, so its files stay better than those of a replica that is far behind.
+    let is_replica = || core.data.is_imported() || core.replication.is_replica();
+    if !grouped && has_failed != core.aof.marks_error && (!has_failed || is_replica()) {
+        core.aof.mark_error(has_failed);
     }
     publish_progress(core);
     let wanted = wanted_by_round(core, policy).max(core.aof.rewrites.awaited.unwrap_or(0));

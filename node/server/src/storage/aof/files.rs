@@ -123,12 +123,16 @@ impl Folder {
 
     /// Like [`Folder::mark_outdated`], also for a manifest that is yet to be written.
     pub fn mark_next_outdated(&self) {
-        let mark = self.outdated_mark();
-        if !mark.exists()
-            && let Err(e) = File::create(&mark).and_then(|_| durable::sync_folder_of(&mark))
-        {
-            warning!("Failed to create {}: {}", mark.display(), reason(&e));
+        create_mark(&self.outdated_mark());
+    }
+
+    /// Like [`Folder::mark_outdated`], if the core still has the data of these files. The AOFs of the siblings must then not be
+    /// loaded beyond their end. The mark is a second file, because a full disk takes no content.
+    pub fn mark_disk_error(&self) {
+        if self.has_manifest() && !self.is_outdated() {
+            create_mark(&self.outdated_mark().with_extension(recovery::DISK_ERROR));
         }
+        self.mark_outdated();
     }
 
     /// Like [`Folder::mark_outdated`], for the AOFs of all cores. A stalled core may never get to its own mark.
@@ -149,12 +153,13 @@ impl Folder {
 
     /// Takes [`Folder::mark_outdated`] back.
     pub fn clear_outdated(&self) {
-        let mark = self.outdated_mark();
-        if mark.exists()
-            && let Err(e) = durable::remove(&mark)
-        {
-            warning!("Failed to remove {}: {}", mark.display(), reason(&e));
-        }
+        remove_mark(&self.outdated_mark());
+        self.forget_disk_error();
+    }
+
+    /// Leaves only [`Folder::mark_outdated`] of [`Folder::mark_disk_error`].
+    pub fn forget_disk_error(&self) {
+        remove_mark(&self.outdated_mark().with_extension(recovery::DISK_ERROR));
     }
 
     /// Path of the file that tells the next start of a failed fsync. The kernel may still show the data that it could not
@@ -207,5 +212,21 @@ impl Folder {
             self.name
         );
         Ok(())
+    }
+}
+
+fn remove_mark(mark: &Path) {
+    if mark.exists()
+        && let Err(e) = durable::remove(mark)
+    {
+        warning!("Failed to remove {}: {}", mark.display(), reason(&e));
+    }
+}
+
+fn create_mark(mark: &Path) {
+    if !mark.exists()
+        && let Err(e) = File::create(mark).and_then(|_| durable::sync_folder_of(mark))
+    {
+        warning!("Failed to create {}: {}", mark.display(), reason(&e));
     }
 }

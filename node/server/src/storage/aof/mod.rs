@@ -86,6 +86,10 @@ pub struct Aof {
     writer: Option<Writer>,
     /// The writer of an AOF that was turned off, kept until its last fsync completes.
     closing_writer: Option<Writer>,
+    /// Its folders are marked as outdated only until the failed write succeeds.
+    marks_error: bool,
+    /// The `errno` for which the files were abandoned, until a new writer has it.
+    carried_error: Option<i32>,
     /// The position at which the last writer has ended.
     position: u64,
     /// The ties to the AOFs of the siblings, if there are any.
@@ -135,6 +139,8 @@ impl Aof {
             author: None,
             writer: None,
             closing_writer: None,
+            marks_error: false,
+            carried_error: None,
             rewrites: Rewrites::default(),
             other_bytes: 0,
             base_bytes: 0,
@@ -165,14 +171,20 @@ impl Aof {
 
     /// Whether this AOF cannot be written, or has lost writes in a failed fsync.
     pub fn has_error(&self) -> bool {
-        self.writer().and_then(Writer::error).is_some()
+        self.own_error().is_some()
+    }
+
+    #[inline]
+    fn own_error(&self) -> Option<i32> {
+        self.writer().map_or(self.carried_error, Writer::error)
     }
 
     /// The error for write commands while an AOF cannot be written.
     #[inline]
     pub fn refusal(&self) -> Option<Error> {
-        let of_siblings = || self.links.as_ref().filter(|_| self.shares_errors)?.error();
-        let errno = self.writer()?.error().or_else(of_siblings)?;
+        let of_siblings =
+            || self.links.as_ref().filter(|_| self.shares_errors && self.is_recording())?.error();
+        let errno = self.own_error().or_else(of_siblings)?;
         let reason = reason(&io::Error::from_raw_os_error(errno));
         Some(Error::text(format!("MISCONF Errors writing to the AOF file: {reason}")))
     }
@@ -379,6 +391,18 @@ impl Aof {
         has_succeeded
     }
 
+    /// Tells a start that the files lack writes which this replica goes on acknowledging, or takes that back once they have them.
+    #[cold]
+    fn mark_error(&mut self, has_failed: bool) {
+        if !has_failed {
+            self.marks_error = false;
+            self.folders().for_each(Folder::clear_outdated);
+        } else if self.state == State::On && !self.folder.is_outdated() {
+            self.marks_error = true;
+            self.folders().for_each(Folder::mark_disk_error);
+        }
+    }
+
     /// Writes and fsyncs everything, blocking. After a failed fsync, the AOF needs a rewrite instead.
     ///
     /// # Errors
@@ -411,11 +435,7 @@ impl Aof {
     /// Tells a start that the siblings are being turned off too, also in the folders from which the AOF is moving.
     pub(super) fn mark_turned_off(&self) {
         if self.links.is_some() {
-            self.former
-                .iter()
-                .map(|(folder, _)| folder)
-                .chain([&self.folder])
-                .for_each(Folder::mark_turned_off);
+            self.folders().for_each(Folder::mark_turned_off);
         }
     }
 
@@ -431,6 +451,10 @@ impl Aof {
         if self.state == State::WaitingForBase {
             // The file may not exist yet.
             let _ = fs::remove_file(self.folder.temporary_incremental());
+        }
+        if std::mem::take(&mut self.marks_error) {
+            // The next data of this core may have nothing to do with these files.
+            self.folders().for_each(Folder::forget_disk_error);
         }
         self.folder.mark_outdated();
         self.former.drain(..).for_each(|(folder, _)| folder.mark_outdated());

@@ -175,6 +175,14 @@ impl AofProgress {
         self.boards.iter().map(|board| board.error.load(SeqCst)).find(|errno| *errno != 0)
     }
 
+    /// Whether a core has commands that it cannot write until there is space on the disk.
+    pub(super) fn lacks_space(&self) -> bool {
+        self.boards.iter().any(|board| {
+            matches!(board.error.load(SeqCst), libc::ENOSPC | libc::EDQUOT)
+                && board.written.load(SeqCst) < board.appended.load(SeqCst)
+        })
+    }
+
     /// A number that changes with the safe and fixed positions and with the errors.
     pub(super) fn news(&self) -> u64 {
         self.notices.news.load(SeqCst)

@@ -55,8 +55,11 @@ impl Aof {
         }
         folder.mark_next_outdated();
         folder.save_manifest(&manifest)?;
-        if !self.has_outdated_files() {
+        if self.marks_error || !self.has_outdated_files() {
             folder.clear_outdated();
+        }
+        if self.marks_error {
+            folder.mark_disk_error();
         }
         self.former.retain(|(former, _)| !former.is_in(home));
         self.former.push((
@@ -82,9 +85,20 @@ impl Aof {
             let linked = folder.link(manifest.begin_incremental(folder.prefix()), path);
             let Err(e) = linked.and_then(|()| folder.save_manifest(manifest)) else { return true };
             warning!("The AOF in {} gets no more writes: {}", folder.path("").display(), reason(&e));
-            folder.mark_outdated();
+            folder.mark_disk_error();
             false
         });
+    }
+
+    /// The folders in which a start would find its files.
+    pub(super) fn folders(&self) -> impl Iterator<Item = &Folder> {
+        self.former.iter().map(|(folder, _)| folder).chain([&self.folder])
+    }
+
+    /// Whether commands are still appended to a file in a folder from which the AOF is moving.
+    pub(super) fn writes_to_former_folder(&self) -> bool {
+        let last = self.manifest.incremental().last();
+        self.state == State::On && last.is_some_and(|file| self.folder.path(&file.name).is_symlink())
     }
 
     /// Whether `home` does not even have links to the files.

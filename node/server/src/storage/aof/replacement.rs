@@ -163,7 +163,8 @@ fn remove_previous(all: &[DataFiles]) -> io::Result<Vec<Vec<File>>> {
 /// Deletes the AOF in `folder`, if there is one. Its space is freed when the returned files are closed.
 pub(in crate::storage) fn remove_aof(files: &DataFiles, folder: &Path) -> io::Result<Vec<File>> {
     let is_own = |name: String| {
-        let ends = [".aof", ".rdb", ".incr", ".manifest", ".tmp", ".outdated", ".fsync-failed"];
+        let ends =
+            [".aof", ".rdb", ".incr", ".manifest", ".tmp", ".outdated", ".disk-error", ".fsync-failed"];
         name.trim_start_matches(TEMPORARY).starts_with(&name_of(&files.old_aof))
             && ends.iter().any(|end| name.ends_with(end))
     };

@@ -21,10 +21,10 @@ use crate::core::Core;
 use crate::keyspace::Data;
 use crate::keyspace::snapshots::{OnFlush, SnapshotId, SnapshotOptions};
 use crate::storage::aof::State;
-use crate::storage::aof::barrier::{secure_aofs, secure_siblings};
+use crate::storage::aof::barrier::{Safe, await_safe, secure_siblings};
 use crate::storage::aof::base::CommandFormat;
+use crate::storage::aof::files::Folder;
 use crate::storage::aof::links::Links;
-use crate::storage::aof::writer::Writer;
 use crate::storage::rdb::files::{write_and_rename, write_temporary};
 use crate::storage::snapshots::{begin_snapshot, begin_snapshot_as};
 use crate::storage::{Aof, temporary_path};
@@ -63,7 +63,9 @@ fn must_wait(core: &mut Core) -> bool {
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
 pub fn begin_due_aof_rewrite(core: &mut Core) {
-    if is_rewrite_due(core) {
+    if core.aof.has_error() && core.aof.writes_to_former_folder() {
+        abandon_files(core);
+    } else if is_rewrite_due(core) {
         // The error was logged, and repeated failures delay the next attempt.
         let _ = begin_rewrite(core);
     }
@@ -85,10 +87,10 @@ async fn rewrite_in_background(
     incremental_sync: bool,
 ) {
     // At the end, the disk may be too full for the later commands, and only the new base file can make room.
-    let (written, is_safe) =
-        zip(write_temporary(&core, id, &temporary, incremental_sync), secure(&core, id)).await;
+    let (written, safe) =
+        zip(write_temporary(&core, id, &temporary, incremental_sync), await_appended(&core, id)).await;
     let is_installed = written.is_ok()
-        && install_base(&core, id, &temporary, is_safe)
+        && install_base(&core, id, &temporary, safe)
             .await
             .inspect_err(|e| {
                 warning!("Error trying to install the rewritten AOF: {}", reason(e));
@@ -101,21 +103,20 @@ async fn rewrite_in_background(
     executor::run_on_helper(move || drop(history)).await;
 }
 
-/// Waits until no start can cut off what the cores have appended so far. Returns false if that may not happen before the
+/// Waits until no start can cut off what the cores have appended so far. `None` if that may not happen before the
 /// rewrite `id` has ended.
-async fn secure(core: &RefCell<Core>, id: SnapshotId) -> bool {
-    let is_full = |core: &Core| matches!(core.shared.aof_progress.error(), Some(libc::ENOSPC | libc::EDQUOT));
-    secure_aofs(core, |core| core.aof.records_rewrite(id) && !core.aof.needs_rewrite() && !is_full(core))
-        .await
+async fn await_appended(core: &RefCell<Core>, id: SnapshotId) -> Option<Safe> {
+    let may_happen = |core: &Core| !core.aof.needs_rewrite() && !core.shared.aof_progress.lacks_space();
+    await_safe(core, |core| core.aof.records_rewrite(id) && may_happen(core)).await
 }
 
 /// Replaces the old files with `temporary`, unless the rewrite is cancelled. The core goes on during the fsyncs. What came before
-/// the snapshot `is_safe` if [`secure`] has said so.
+/// the snapshot may be known to be `safe`.
 async fn install_base(
     core: &RefCell<Core>,
     id: SnapshotId,
     temporary: &Path,
-    is_safe: bool,
+    safe: Option<Safe>,
 ) -> io::Result<()> {
     let if_running = || Some(core.borrow_mut()).filter(|core| core.aof.rewrites.runs(id));
     let Some(drafts) = if_running().map(|mut core| core.aof.draft_manifests()) else { return Ok(()) };
@@ -123,8 +124,8 @@ async fn install_base(
         executor::File::from_std(draft, 0).sync().await?;
     }
     let relies_on_later = core.borrow().data.snapshots().omits_keys(id);
-    let is_safe = is_safe && !relies_on_later || secure(core, id).await;
-    if !is_safe && core.borrow().aof.records_rewrite(id) {
+    let safe = if safe.is_none() || relies_on_later { await_appended(core, id).await } else { safe };
+    if safe.is_none() && core.borrow().aof.records_rewrite(id) {
         if !core.borrow().aof.needs_rewrite() {
             // The failed write may need the space of this file.
             return Err(io::Error::from_raw_os_error(libc::ENOSPC));
@@ -133,6 +134,7 @@ async fn install_base(
     }
     let (is_routine, folder) = {
         let Some(mut core) = if_running() else { return Ok(()) };
+        safe.inspect(|safe| safe.rely_on(&core));
         // A power failure must not keep such a base file without the deletion of these keys.
         if relies_on_later {
             core.aof.flush()?;
@@ -163,6 +165,7 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
         (true, _) if !core.aof.folder.is_in(&core.env.folder()) => move_aof(core),
         (false, State::On | State::WaitingForBase) => {
             core.aof.mark_turned_off();
+            core.aof.carried_error = None;
             stop_aof(core);
         }
         _ => {}
@@ -172,16 +175,23 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
 
 /// Takes the AOF to the folder that `dir` names now.
 fn move_aof(core: &mut Core) {
-    if !core.aof.is_in_force() {
-        return restart_aof(core);
+    if !core.aof.is_in_force() || core.aof.has_error() {
+        return abandon_files(core);
     }
-    // The old disk may never take the rest.
-    core.aof.writer.iter_mut().for_each(Writer::give_up_failed_write);
     core.aof.cancel_rewrite(&mut core.data);
     let home = core.env.folder();
     if core.aof.move_to(&home).is_err() || must_wait(core) || begin_rewrite(core).is_err() {
         core.aof.rewrites.schedule_without_delay();
     }
+}
+
+/// Starts a moving AOF from scratch. The old files are incomplete, and their disk may never take the rest.
+fn abandon_files(core: &mut Core) {
+    core.aof.folders().for_each(Folder::mark_disk_error);
+    core.aof.marks_error = false;
+    // A crash would lose the writes that come before the new base file.
+    core.aof.carried_error = core.aof.own_error();
+    restart_aof(core);
 }
 
 /// Starts the AOF from scratch, because the old files hold other data.

@@ -267,7 +267,9 @@ impl Aof {
             None => {
                 self.links.iter().for_each(Links::open_writer);
                 let syncs = self.closing_writer.as_ref().map_or(0, Writer::syncs);
-                self.writer = Some(Writer::new(file, anchor.len() as u64, syncs).at(position, sum));
+                let writer =
+                    self.writer.insert(Writer::new(file, anchor.len() as u64, syncs).at(position, sum));
+                self.carried_error.take().into_iter().for_each(|errno| writer.carry_error(errno));
             }
         }
         Ok(())

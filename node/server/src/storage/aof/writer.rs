@@ -159,11 +159,9 @@ impl Writer {
         self.sync_failure = Some(SyncFailure { errno: libc::EIO, is_of_current_file: true, is_new: false });
     }
 
-    /// If the last write has failed, treats that like a failed fsync: the next file does not wait for it.
-    pub fn give_up_failed_write(&mut self) {
-        if let Some(errno) = self.write_error {
-            self.sync_failure = Some(SyncFailure { errno, is_of_current_file: true, is_new: false });
-        }
+    /// Keeps the `errno` of abandoned files until the rewrite that has begun this one ends.
+    pub fn carry_error(&mut self, errno: i32) {
+        self.sync_failure = Some(SyncFailure { errno, is_of_current_file: false, is_new: false });
     }
 
     /// Whether an fsync has failed, so that the files may lack commands.
