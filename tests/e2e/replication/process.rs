@@ -62,8 +62,12 @@ fn writes_reach_a_replica_while_the_core_with_its_connection_is_busy() {
     let others = [1, 2].map(|step| (sender + step) % 3);
     let mut writers = others.map(|core| (master.client_on(core), ["b", "c", "a"][usize::from(core)]));
     expect(&mut master.client_on(sender), "SET first 1;WAIT 1 0", ":1");
-    let _slow = master.stall(sender, "1000");
+    let (_slow, large) = (master.stall(sender, "1000"), format!("{{{}}}large", writers[0].1));
     for count in 1..=500 {
+        if count == 400 {
+            // It takes more than one send.
+            assert_eq!(writers[0].0.call(&["SET", &large, &"v".repeat(20 << 20)]), Value::ok());
+        }
         writers
             .iter_mut()
             .for_each(|(writer, key)| expect(writer, &format!("INCR {key}"), &format!(":{count}")));

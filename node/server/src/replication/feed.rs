@@ -216,9 +216,10 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
             } else if has_news && (replica.attention.note(change, now, is_stuck) || is_urgent) {
                 core.mesh.send(replica.core, || Message::ProcessStreamChanged);
             }
-            let sent = backlog.as_ref().map_or(0, |backlog| senders::replace(replica, backlog, now));
-            if sent > 0 {
+            if let Some(sent) = backlog.as_ref().and_then(|backlog| senders::replace(replica, backlog, now)) {
                 core.telemetry.count_write(sent, true);
+                // Nothing tells this core when the socket has room for the rest.
+                *is_polling |= senders::limit(replica, now).is_some();
             }
         }
         let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);

@@ -71,23 +71,24 @@ pub(super) fn limit(replica: &Replica, now: Instant) -> Option<u64> {
     (replica.stage == ReplicaState::Online && is_overdue).then_some(change - 1)
 }
 
-/// Sends the stream to `replica` in place of an overdue sender, as far as the socket takes it. Returns the number of bytes.
-pub(super) fn replace(replica: &mut Replica, backlog: &Backlog, now: Instant) -> u64 {
+/// Sends the stream to `replica` in place of an overdue sender, as far as the socket takes it. Returns the number of bytes, or
+/// `None` if that is not necessary or not possible.
+pub(super) fn replace(replica: &mut Replica, backlog: &Backlog, now: Instant) -> Option<u64> {
     let may_send =
         replica.attention.is_drained && limit(replica, now).is_some() && backlog.holds(replica.cursor);
-    let Some(socket) = replica.attention.socket.as_ref().filter(|_| may_send) else { return 0 };
+    let socket = replica.attention.socket.as_ref().filter(|_| may_send)?;
     let start = replica.cursor;
     for (bytes, _) in backlog.read(start, usize::MAX).filter(|(bytes, _)| !bytes.is_empty()) {
         // The sender meets the same error, and closes the connection.
         let sent = socket.send_with_flags(bytes, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL).unwrap_or(0);
         replica.cursor += sent as u64;
         if sent < bytes.len() {
-            return replica.cursor - start;
+            return Some(replica.cursor - start);
         }
     }
     probe::mark(Mark::SenderIsReplaced);
     (replica.attention.unseen, replica.attention.is_replaced) = (None, true);
-    replica.cursor - start
+    Some(replica.cursor - start)
 }
 
 #[cfg(test)]
