@@ -61,6 +61,7 @@ impl<'a> Reader<'_, 'a> {
             && self.local("ipairs").is_none()
             && !own.contains(&"ipairs")
             && (1..own.len()).all(|at| !own[..at].contains(&own[at]));
+        let is_counted = |argv, index: &str| is(argv, Table::Argv) && index == counter;
         skip(rest, &[Word("do")])?;
         append(rest, table, |rest| {
             key.and_then(|key| skip(rest, &[Word(key)]))
@@ -73,11 +74,19 @@ impl<'a> Reader<'_, 'a> {
                     after
                 }
                 [Word(argv), Symbol("["), Word(index), Symbol("]"), after @ ..]
-                | [Word(argv), Symbol("["), Word(index), Symbol("+"), Number(_), Symbol("]"), after @ ..]
-                    if is(argv, Table::Argv) && *index == counter =>
+                    if is_counted(argv, index) =>
                 {
                     after
                 }
+                [
+                    Word(argv),
+                    Symbol("["),
+                    Word(index),
+                    Symbol("+"),
+                    Number(offset),
+                    Symbol("]"),
+                    after @ ..,
+                ] if is_counted(argv, index) && offset.parse::<u32>().is_ok() => after,
                 _ => return None,
             };
             Some(())

@@ -423,6 +423,7 @@ fn keys_and_values_are_told_apart_only_if_no_value_can_get_to_the_place_of_a_key
         ("", counted, ["ARGV[i]", "KEYS[i]"], "", false),
         ("", counted, ["KEYS[i] .. 'x'", "1"], "", false),
         ("", counted, ["KEYS[i]", "ARGV[3 - i]"], "", false),
+        ("", counted, ["KEYS[i]", "ARGV[i + 0.0000000000000004]"], "", false),
         ("", counted, ["KEYS[i]", "tonumber(ARGV[i])"], "", false),
         ("", each, ["k", "ARGV[k]"], "", false),
         ("", "for i = 1, #ARGV do", ["KEYS[i]", "1"], "", false),
