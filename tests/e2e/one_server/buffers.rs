@@ -64,6 +64,8 @@ fn long_replies_and_those_of_transactions_stop_at_the_output_limit_too() {
         format!("{}PING", reads(["a", "a"])),
         transaction(["a", "a"], ""),
         transaction(["b", "b"], ""),
+        format!("CLIENT NO-EVICT on;{}", transaction(["a", "a"], "")),
+        format!("MULTI;{}INCR {{a}}end;EXEC", "LRANGE a 0 8;".repeat(30_000)),
         transaction(["a", "b"], ""),
         transaction(["a", "b"], "LMOVE a b LEFT LEFT;"),
     ] {
@@ -72,9 +74,9 @@ fn long_replies_and_those_of_transactions_stop_at_the_output_limit_too() {
         let elements = format!(" {}", "x".repeat(100)).repeat(100);
         admin.lines(["a", "b"].repeat(100).into_iter().map(|key| format!("RPUSH {key}{elements}")));
         let before = memory_of(server.process.pid(), "VmHWM");
-        send(&mut client, &request);
+        client.try_send(format!("{request};").replace(';', "\r\n").as_bytes());
         wait_until("it is closed", || admin.info("client_output_buffer_limit_disconnections") != "0");
-        if request.starts_with("MULTI") {
+        if request.ends_with("EXEC") {
             wait_until("the transaction has run whole", || {
                 admin.line("EXISTS {a}end {b}end").to_string() == ":1"
             });

@@ -100,11 +100,9 @@ impl Ingress {
 #[inline]
 pub(super) fn limit_replies(core: &mut Core, header: &Header, reply: &mut Reply, mark: resp::Mark) {
     let (session, len) = (header.session, reply.len() - reply.len_at(mark));
-    if len < COUNTED_MIN || !header.is_limited {
-        return;
-    }
-    let (limit, of_all) =
-        (core.env.config().limits.client_output_buffer_limit[0], limit_of_all_clients(&core.env));
+    let Some(class) = header.class.filter(|_| reply.len() >= COUNTED_MIN) else { return };
+    let limit = core.env.config().limits.client_output_buffer_limit[usize::from(class)];
+    let of_all = limit_of_all_clients(&core.env).filter(|_| header.is_evictable);
     if limit.hard_bytes == 0 && of_all.is_none() {
         return;
     }

@@ -156,7 +156,8 @@ pub(super) fn header_of(
         may_refuse: !client.undoes_pop(),
         warrant: None,
         no_touch: client.is_no_touch(),
-        is_limited: client.is_evictable() && !client.is_muted() && !client.is_subscriber(),
+        class: (!client.is_muted()).then(|| client.class() as u8),
+        is_evictable: client.is_evictable(),
         hops: 0,
         step: 0,
     }

@@ -79,8 +79,10 @@ pub struct Header {
     pub warrant: Option<u32>,
     /// Whether it leaves the access times of keys unchanged (CLIENT NO-TOUCH).
     pub no_touch: bool,
-    /// Whether the output limits of normal clients apply to its reply, and `maxmemory-clients`.
-    pub is_limited: bool,
+    /// The class of output limits that applies to its reply, unless that is not sent.
+    pub class: Option<u8>,
+    /// Whether `maxmemory-clients` applies too.
+    pub is_evictable: bool,
     /// How often the command was forwarded because its slot had moved.
     pub hops: u8,
 }
@@ -138,10 +140,10 @@ pub enum Answer<'a> {
 }
 
 /// Length of a request's header, in bytes.
-const FIXED_LEN: usize = 47;
+const FIXED_LEN: usize = 48;
 
 /// Offset of the payload length in a request's header.
-const LEN_AT: usize = 39;
+const LEN_AT: usize = 40;
 
 /// The arguments of a command. Nearly all commands fit without an allocation.
 pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
@@ -150,9 +152,9 @@ pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
 pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     let mut fixed = [0u8; FIXED_LEN];
     fixed[0] = header.kind as u8;
-    let Header { tracks, counts, no_touch, may_refuse, is_limited, denies_patterns, .. } = *header;
+    let Header { tracks, counts, no_touch, may_refuse, is_evictable, denies_patterns, .. } = *header;
     let (is_resp3, is_confined) = (header.proto == Proto::Resp3, header.warrant.is_some());
-    let flags = [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited, denies_patterns];
+    let flags = [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_evictable, denies_patterns];
     fixed[1] = (0..).zip(flags).map(|(bit, is_set)| u8::from(is_set) << bit).sum();
     fixed[2..4].copy_from_slice(&header.command.to_le_bytes());
     fixed[4..6].copy_from_slice(&header.slot.number().to_le_bytes());
@@ -166,6 +168,7 @@ pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
     fixed[29..31].copy_from_slice(&header.db.to_le_bytes());
     fixed[31..35].copy_from_slice(&header.step.to_le_bytes());
     fixed[35..39].copy_from_slice(&header.warrant.unwrap_or(0).to_le_bytes());
+    fixed[39] = header.class.map_or(0, |class| class + 1);
     let start = out.len();
     out.extend_from_slice(&fixed);
     for word in args.iter() {
@@ -215,7 +218,7 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         7 => Kind::Report,
         _ => Kind::Forget,
     };
-    let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_limited, denies_patterns] =
+    let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_evictable, denies_patterns] =
         std::array::from_fn(|bit| fixed[1] >> bit & 1 != 0);
     let session = SessionId {
         core: u16::from_le_bytes(number(fixed, 26)),
@@ -237,7 +240,8 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
         may_refuse,
         warrant: is_confined.then(|| u32::from_le_bytes(number(fixed, 35))),
         no_touch,
-        is_limited,
+        class: fixed[39].checked_sub(1),
+        is_evictable,
         denies_patterns,
         hops: fixed[28],
         step: u32::from_le_bytes(number(fixed, 31)),
@@ -363,7 +367,8 @@ mod tests {
             may_refuse: true,
             warrant: Some(6),
             no_touch: false,
-            is_limited: true,
+            class: Some(2),
+            is_evictable: true,
             denies_patterns: true,
             db: 3,
             hops: 2,
