@@ -269,6 +269,8 @@ marks! {
     StartCompletesSave,
     /// A kept RDB file is deleted, because newer files hold its slots.
     KeptDumpIsRemoved,
+    /// A core hears that its save has failed after the manifest was replaced only when the next save has failed too.
+    NamedFileOutlastsLaterSave,
     /// A starting core takes slots from another file than its own.
     StartGathersSlots,
     /// A starting core sets aside loaded keys of other nodes' slots.

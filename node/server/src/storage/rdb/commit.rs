@@ -71,9 +71,7 @@ pub struct Commits {
     last_stamp: AtomicU64,
     /// The latest save. Any core may replace it, so its memory counts for none.
     latest: Mutex<Option<(Plan, Stage)>>,
-    /// The ID of the last save that got as far as [`Stage::Renaming`].
-    renamed: AtomicU64,
-    /// It is held during that stage. It has the temporary files that the manifest names, and that could not be renamed.
+    /// It is held during [`Stage::Renaming`]. It has the temporary files that the manifest names, and that could not be renamed.
     renaming: Mutex<Vec<PathBuf>>,
 }
 
@@ -139,9 +137,14 @@ impl Commits {
         }
     }
 
-    /// Whether the temporary files of the save `id`, which has ended, are left to the cores that have written them.
-    pub(super) fn leaves_files(&self, id: u64) -> bool {
-        self.renamed.load(Ordering::SeqCst) != id
+    /// Whether a start needs this temporary file of a save that has ended. Further saves may have failed since.
+    pub(super) fn is_named(&self, temporary: &Path) -> bool {
+        let is_named = lock(&self.renaming).iter().any(|named| named == temporary);
+        let is_of_later = |plan: &Plan| plan.new_files().all(|(new, _)| new != temporary);
+        if is_named && matches!(&*lock(&self.latest), Some((plan, Stage::Ended(_))) if is_of_later(plan)) {
+            probe::mark(Mark::NamedFileOutlastsLaterSave);
+        }
+        is_named
     }
 
     /// Notes that a core has its file of the save `id` on disk. Returns whether it is the last one, which must
@@ -172,7 +175,6 @@ impl Commits {
         if !self.advance(id, |stage| (stage == Stage::Writing(0)).then_some(Stage::Renaming)) {
             return probe::mark(Mark::CompleteSaveIsUnwanted);
         }
-        self.renamed.store(id, Ordering::SeqCst);
         let outcome = match plan.commit(&mut unrenamed) {
             Ok(()) => SaveOutcome::Saved,
             Err(sentence) => {
@@ -262,6 +264,35 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::testing::TestFolder;
+
+    #[test]
+    fn a_file_that_the_manifest_names_outlasts_saves_that_fail_later() {
+        let (folder, commits) = (TestFolder::new(), Commits::default());
+        let temporary = |id: u64, core: u16| folder.0.join(format!("temp-{id}-{core}.rdb"));
+        let save = |id, written: u16| {
+            let part = |core| Part {
+                holding: Holding::default(),
+                is_master: true,
+                path: folder.0.join(format!("{core}.rdb")),
+                temporary: Some(temporary(id, core)),
+            };
+            (0..written).for_each(|core| fs::write(temporary(id, core), "").unwrap());
+            let (dir, parts) = (folder.0.clone(), vec![part(0), part(1)]);
+            commits.begin(&Plan { id, dir, parts, arriving: SlotSet::default() });
+            assert!(!commits.note_written(id) && commits.note_written(id));
+            commits.commit(id);
+            commits.outcome(id)
+        };
+        // The first fails after it has replaced the manifest, and the second before that.
+        assert_eq!(save(1, 0), Some(SaveOutcome::Failed));
+        fs::create_dir(folder.0.join("0.rdb")).unwrap();
+        assert_eq!(save(2, 2), Some(SaveOutcome::Failed));
+        assert_eq!([1, 2].map(|id| commits.is_named(&temporary(id, 0))), [true, false]);
+        fs::remove_dir(folder.0.join("0.rdb")).unwrap();
+        assert_eq!(save(3, 2), Some(SaveOutcome::Saved));
+        assert!(!commits.is_named(&temporary(1, 0)));
+    }
 
     #[test]
     fn stamps_grow_when_the_clock_is_behind_the_files() {

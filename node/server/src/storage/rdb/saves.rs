@@ -275,7 +275,7 @@ fn save_blocking(core: &mut Core, scope: Scope) -> Result<(), Error> {
             let dirty = core.data.dirty();
             return note_save(core, dirty, holding.stamp);
         }
-        if commits.leaves_files(plan.id) {
+        if !commits.is_named(temporary) {
             // It may not exist.
             let _ = fs::remove_file(temporary);
         }
@@ -327,7 +327,7 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
         Ok(()) | Err(WriteError::Cancelled) => {}
     }
     let _: Result<(), WriteError> = end().await;
-    if commits.leaves_files(commit) {
+    if !commits.is_named(&temporary) {
         // It may not exist.
         let _ = executor::remove(&temporary).await;
     }
