@@ -12,10 +12,10 @@ use crate::one_server::{Server, expect};
 use crate::replication::process::follow;
 
 /// A file system of limited size, if the machine allows mounting one.
-struct SmallDisk(PathBuf);
+pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn new(bytes: usize) -> Option<SmallDisk> {
+    pub fn new(bytes: usize) -> Option<SmallDisk> {
         let folder = std::env::temp_dir().join(format!("ringmaster-disk-{}-{bytes}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         let (size, path) = (format!("size={bytes}"), folder.display().to_string());
@@ -26,7 +26,7 @@ impl SmallDisk {
         mounted.then_some(SmallDisk(folder))
     }
 
-    fn path(&self) -> String {
+    pub fn path(&self) -> String {
         self.0.display().to_string()
     }
 }
@@ -201,16 +201,17 @@ fn failover_does_not_choose_a_replica_whose_disk_is_full() {
 
 #[test]
 fn the_aof_of_a_replica_is_outdated_just_while_it_cannot_be_written() {
-    for gets_room in [false, true] {
+    for recovers in [false, true] {
         let Some(disk) = SmallDisk::new((1 << 20) + 8192) else { return };
         let (_master, mut replica) = with_full_replica(&disk);
         let mark = disk.0.join(format!("{}/appendonlydir/appendonly.aof.outdated", replica.process.port + 1));
         assert!(mark.exists());
-        if gets_room {
-            assert!(run("mount", &["-o", "remount,size=8m", &disk.path()]).status.success());
-            wait_until("the AOF is current", || !mark.exists());
+        if !recovers {
+            replica.process.kill();
         }
+        assert!(run("mount", &["-o", "remount,size=8m", &disk.path()]).status.success());
+        wait_until("the mark is right", || mark.exists() != recovers);
         replica.crash_and_restart(&[]);
-        expect(&mut replica.client(), "GET b", if gets_room { "2" } else { "1" });
+        expect(&mut replica.client(), "GET b", if recovers { "2" } else { "1" });
     }
 }

@@ -1,9 +1,11 @@
 //! `cluster-layout replicated`: the ways into a group, and what it refuses. The simulator has the faults.
 
 use std::fs;
+use std::path::PathBuf;
 
-use kit::{Client, Process, free_ports, ringmaster, standalone_peer, wait_until};
+use kit::{Client, Process, Value, free_ports, ringmaster, standalone_peer, wait_until};
 
+use crate::aof_full_disk::SmallDisk;
 use crate::one_server::expect;
 use crate::tls::TestAuthority;
 
@@ -60,6 +62,13 @@ impl Member {
 
     fn await_lead(&self) {
         self.await_info(&["group_role:master", "group_state:ok"]);
+    }
+
+    fn state_file(&self) -> PathBuf {
+        let Value::Array(setting) = login(self.process.port).line("CONFIG GET dir") else {
+            panic!("no array")
+        };
+        PathBuf::from(setting[1].text()).join("group.conf")
     }
 
     fn id(&self) -> String {
@@ -197,13 +206,16 @@ fn the_server_says_that_replicaof_is_not_synchronous() {
 
 /// A master and its in-sync replica.
 fn pair(more: &str) -> [Member; 2] {
-    let [master, replica] = [(); 2].map(|()| Member::start(1, &format!("{LAYOUT} {more}")));
+    join([(); 2].map(|()| Member::start(1, &format!("{LAYOUT} {more}"))))
+}
+
+/// Makes such a pair of two new members.
+fn join([master, replica]: [Member; 2]) -> [Member; 2] {
     wait_until("it has loaded its files", || login(master.process.port).line("GROUP CREATE").text() == "OK");
     master.add(&replica);
     master.await_info(&["group_voters:2", "ready=1"]);
     wait_until("the replica has stored that it is in sync", || {
-        fs::read_to_string(replica.process.folder.join("group.conf"))
-            .is_ok_and(|text| !text.contains("wholeInBoot 0"))
+        fs::read_to_string(replica.state_file()).is_ok_and(|text| !text.contains("wholeInBoot 0"))
     });
     [master, replica]
 }
@@ -222,6 +234,24 @@ fn after_a_restart_of_all_a_master_with_an_older_aof_gives_way() {
     members.iter().for_each(|member| member.await_info(&["group_state:ok"]));
     members[1].await_lead();
     members[1].expect("GET a", "2");
+}
+
+#[test]
+fn a_replica_whose_disk_was_full_does_not_overwrite_a_master_that_has_lost_power() {
+    let Some(disk) = SmallDisk::new((1 << 20) + 12288) else { return };
+    let options = [String::new(), format!("--dir {}", disk.path())];
+    let mut members = join(options.map(|dir| Member::start(1, &format!("{LAYOUT} --appendonly yes {dir}"))));
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    login(members[0].ingress).call(&["SET", "large", &"x".repeat(2 << 20)]);
+    members[0].expect("DEL large;INCR a;WAITAOF 1 0 0", "*[:1");
+    let file = members[0].state_file();
+    members.iter_mut().for_each(|member| member.process.kill());
+    let text = fs::read_to_string(&file).unwrap();
+    let boot = text.split("wholeInBoot ").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
+    fs::write(&file, text.replace(&format!("wholeInBoot {boot}"), "wholeInBoot 1")).unwrap();
+    members.iter_mut().for_each(|member| member.process.restart(&[]).unwrap());
+    members.iter().for_each(|member| member.await_info(&["group_state:ok"]));
+    members[0].expect("GET a", "2");
 }
 
 #[test]
