@@ -129,7 +129,7 @@ impl Cluster {
             self.ask_for_newer_set(now);
             return self.stand_back(Obstacle::OutOfSync, now);
         }
-        if self.replication.hides_offset && self.replication.link_up {
+        if self.replication.is_stuck {
             return self.stand_back(Obstacle::StreamStuck, now);
         }
         if may_lag && self.is_data_too_old(now) {

@@ -54,9 +54,10 @@ pub struct Replication {
     /// For a replica without that stream: whether the master has gone on without it. False if the stream may have ended
     /// with the master.
     pub left_behind: bool,
-    /// For a replica: it announces the offset 0, but still has its old data. Either it is loading a snapshot, or, if
-    /// `link_up`, it has received writes that it cannot apply yet.
+    /// For a replica: it announces the offset 0, but still has its old data. It is loading a snapshot, or is stuck.
     pub hides_offset: bool,
+    /// For a replica: it has received writes that it cannot apply yet, and so must not take over.
+    pub is_stuck: bool,
     /// The position of the data, also if `offset` is lower because they have diverged from those of the master.
     pub position: Position,
 }

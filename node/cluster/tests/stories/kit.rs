@@ -173,6 +173,7 @@ impl Net {
             link_up: !left_behind,
             left_behind,
             hides_offset,
+            is_stuck: false,
         }
     }
 

@@ -281,7 +281,7 @@ impl Core {
         let mut facts = self.replication.facts();
         if replication::is_stream_stuck(self) {
             // It cannot take over yet, and a master that has restarted with older data must wait for that.
-            (facts.offset, facts.hides_offset) = (0, true);
+            (facts.offset, facts.hides_offset, facts.is_stuck) = (0, true, true);
         }
         self.cluster.set_replication(facts);
         group::update_facts(self);

@@ -148,6 +148,7 @@ impl Member {
             link_up: master.is_some_and(|master| master.link.is_up()) && self.due_duty(config) == self.duty,
             left_behind,
             hides_offset: false,
+            is_stuck: false,
         }
     }
 
