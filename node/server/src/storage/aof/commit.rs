@@ -113,10 +113,11 @@ pub fn commit_aof(core: &mut Core, ring: &mut ClientRing, offset: u64) -> bool {
 /// Tells the siblings how far this AOF has got, and the replies which transactions they must wait for.
 fn publish_progress(core: &mut Core) {
     let (is_always, ended) = (fsync_policy(core) == AppendFsync::Always, core.aof.position);
+    let error = core.aof.own_error();
     let Aof { links: Some(links), writer, .. } = &mut core.aof else { return };
-    let (appended, written, synced, error) = writer.as_ref().map_or((ended, ended, ended, None), |writer| {
-        (writer.appended(), writer.written(), writer.synced(), writer.error())
-    });
+    let (appended, written, synced) = writer
+        .as_ref()
+        .map_or((ended, ended, ended), |writer| (writer.appended(), writer.written(), writer.synced()));
     let audience = links.publish(Positions {
         appended,
         written,

@@ -95,7 +95,7 @@ pub struct Aof {
     /// The ties to the AOFs of the siblings, if there are any.
     links: Option<Links>,
     marks: StreamMarks,
-    /// The process acts as one server, so no core takes writes while the AOF of another fails.
+    /// No core takes writes while the AOF of another fails: the process acts as one server, or `dir` has changed.
     shares_errors: bool,
     /// AOF rewrites.
     rewrites: Rewrites,

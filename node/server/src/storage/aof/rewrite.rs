@@ -29,6 +29,8 @@ use crate::storage::rdb::files::{write_and_rename, write_temporary};
 use crate::storage::snapshots::{begin_snapshot, begin_snapshot_as};
 use crate::storage::{Aof, temporary_path};
 
+const STARTED: &str = "Background append only file rewriting started";
+
 /// Answer to BGREWRITEAOF during a rewrite.
 const IN_PROGRESS: Error = Error::new("ERR Background append only file rewriting already in progress");
 
@@ -48,12 +50,17 @@ pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
     if core.aof.rewrites.is_running() {
         return Err(IN_PROGRESS);
     }
+    // Not without being asked: the error may pass, and the new disk may be too small for a base file.
+    if core.aof.has_error() && !core.aof.needs_rewrite() && core.aof.writes_to_former_folder() {
+        abandon_files(core);
+        return Ok(STARTED);
+    }
     if core.saves.is_running() || must_wait(core) {
         core.aof.rewrites.schedule_without_delay();
         return Ok("Background append only file rewriting scheduled");
     }
     begin_rewrite(core)?;
-    Ok("Background append only file rewriting started")
+    Ok(STARTED)
 }
 
 /// Whether a snapshot would now have half of a transaction, or lack slots that are about to come back.
@@ -63,9 +70,7 @@ fn must_wait(core: &mut Core) -> bool {
 
 /// Begins a rewrite if one is scheduled, an fsync has failed, or the AOF has grown enough.
 pub fn begin_due_aof_rewrite(core: &mut Core) {
-    if core.aof.has_error() && core.aof.writes_to_former_folder() {
-        abandon_files(core);
-    } else if is_rewrite_due(core) {
+    if is_rewrite_due(core) {
         // The error was logged, and repeated failures delay the next attempt.
         let _ = begin_rewrite(core);
     }
@@ -175,6 +180,8 @@ pub fn set_aof_enabled(core: &mut Core, on: bool) -> Result<(), &'static str> {
 
 /// Takes the AOF to the folder that `dir` names now.
 fn move_aof(core: &mut Core) {
+    // While a sibling has no AOF in the new directory, a start can use only the old one, which may get no more writes.
+    core.aof.shares_errors = true;
     if !core.aof.is_in_force() || core.aof.has_error() {
         return abandon_files(core);
     }
