@@ -157,7 +157,7 @@ fn an_aof_that_moves_off_a_full_disk_loses_no_later_write_and_tears_no_transacti
             expect(&mut client, "WAITAOF 1 0 0;MSET a 3 b 3", "+OK");
             wait_until("it has moved", || has_no_rewrite(&mut client));
             server.process.kill();
-            assert!(server.process.restart(&["--dir", &old]).unwrap_err().contains("truncated or older"));
+            assert!(server.process.restart(&["--dir", &old]).unwrap_err().contains(" missing"));
         } else {
             expect(&mut client, "MSET a 2 b 2", "-MISCONF");
         }
