@@ -26,6 +26,11 @@ impl SmallDisk {
         mounted.then_some(SmallDisk(folder))
     }
 
+    /// Makes it large. A process that was killed in the middle of a failing write needs space to start.
+    pub fn grow(&self) {
+        assert!(run("mount", &["-o", "remount,size=64m", &self.path()]).status.success());
+    }
+
     pub fn path(&self) -> String {
         self.0.display().to_string()
     }
@@ -213,7 +218,7 @@ fn the_aof_of_a_replica_is_outdated_just_while_it_cannot_be_written() {
         if !recovers {
             replica.process.kill();
         }
-        assert!(run("mount", &["-o", "remount,size=8m", &disk.path()]).status.success());
+        disk.grow();
         wait_until("the mark is right", || mark.exists() != recovers);
         replica.crash_and_restart(&[]);
         expect(&mut replica.client(), "GET b", if recovers { "2" } else { "1" });

@@ -246,6 +246,7 @@ fn a_replica_whose_disk_was_full_does_not_overwrite_a_master_that_has_lost_power
     members[0].expect("DEL large;INCR a;WAITAOF 1 0 0", "*[:1");
     let file = members[0].state_file();
     members.iter_mut().for_each(|member| member.process.kill());
+    disk.grow();
     let text = fs::read_to_string(&file).unwrap();
     let boot = text.split("wholeInBoot ").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
     fs::write(&file, text.replace(&format!("wholeInBoot {boot}"), "wholeInBoot 1")).unwrap();
