@@ -353,6 +353,8 @@ marks! {
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.
     ReplicaAwaitsMaster,
+    /// Two replicas of a shard have a manual failover, and one stops asking for votes.
+    ManualCandidateGivesWay,
     /// A silent core is not suspected, because nothing could replace it.
     SlowCoreIsAwaited,
     /// A new link repeats the request for a manual failover.

@@ -172,7 +172,7 @@ impl Cluster {
                 probe::mark(Mark::FailedMasterIsReplaced);
             }
             self.win(epoch, now);
-        } else if (now >= self.election.due || self.needs_other_voters()) && (manual || !self.gives_way()) {
+        } else if (now >= self.election.due || self.needs_other_voters()) && !self.gives_way(manual) {
             self.ask_for_votes(master, manual, now);
         } else {
             self.log_obstacle(Obstacle::WaitingVotes, now);
@@ -269,8 +269,13 @@ impl Cluster {
     }
 
     /// Whether a better replica stands too. Asking again would keep voters bound to this one.
-    fn gives_way(&self) -> bool {
-        self.election.started.is_some() && self.election.rival_asked.is_some() && self.rank() > 0
+    fn gives_way(&self, manual: bool) -> bool {
+        match manual {
+            true => self.rivals().any(|rival| Some(self.nodes[rival].id) == self.manual.rival),
+            false => {
+                self.election.started.is_some() && self.election.rival_asked.is_some() && self.rank() > 0
+            }
+        }
     }
 
     fn base_delay(&self) -> u64 {
@@ -451,12 +456,18 @@ impl Cluster {
     }
 
     /// Notes that another replica asks for votes.
-    pub(crate) fn other_candidate_seen(&mut self, candidate: NodeIndex, epoch: u64, now: u64) {
+    pub(crate) fn other_candidate_seen(&mut self, candidate: NodeIndex, request: &Header, now: u64) {
         if let Some(ballot) = self.election.ballots.last_mut() {
-            ballot.contested |= ballot.epoch == epoch;
+            ballot.contested |= ballot.epoch == request.current_epoch;
         }
         if self.election.is_scheduled() && self.nodes[candidate].master == self.myself().master {
             self.election.rival_asked.get_or_insert(now);
+            let are_manual =
+                request.message_flags & message_flag::FORCE_ACK != 0 && self.manual.can_start(now);
+            if are_manual && request.sender < self.my_id() {
+                probe::mark(Mark::ManualCandidateGivesWay);
+                self.manual.rival = Some(request.sender);
+            }
         }
     }
 }

@@ -72,6 +72,8 @@ pub(crate) struct ManualFailover {
     relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
+    /// On the replica: one with a lesser ID has a manual failover too. If both went on asking, each would keep its voters.
+    pub(crate) rival: Option<NodeId>,
     pub(crate) cause: Cause,
 }
 
@@ -140,7 +142,7 @@ impl Cluster {
             self.election.forget();
         }
         (self.manual.end, self.manual.ready) = (now + self.config.manual_failover_timeout, true);
-        self.manual.relies_on_pause = false;
+        (self.manual.relies_on_pause, self.manual.rival) = (false, None);
         self.todo.failover = true;
     }
 

@@ -58,9 +58,8 @@ pub(crate) struct Vote {
 impl Cluster {
     /// Handles a vote request. The vote is on disk before the reply leaves.
     pub(crate) fn vote_requested(&mut self, candidate: NodeIndex, request: &Header, now: u64) {
-        let epoch = request.current_epoch;
         if !self.myself().is_voter() {
-            return self.other_candidate_seen(candidate, epoch, now);
+            return self.other_candidate_seen(candidate, request, now);
         }
         let label = self.nodes[candidate].label();
         if let Some(reason) = self.reason_to_deny(candidate, request, now) {

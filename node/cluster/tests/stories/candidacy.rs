@@ -372,3 +372,21 @@ fn a_shutdown_does_not_wait_for_a_replica_that_has_exited() {
     net.advance(300);
     assert!(!net.nodes[0].awaits_successor());
 }
+
+#[test]
+fn of_two_replicas_that_are_forced_at_once_one_gives_way() {
+    let mut net = Net::cluster(3, 4);
+    for i in 0..7 {
+        net.with(i, |node, now| node.set_config(Config { node_timeout: 1000, ..config(i) }, now));
+    }
+    // Each gets one of the two votes.
+    for (replica, other_voter) in [(3, 2), (6, 1)] {
+        net.silent = [0, other_voter].into();
+        net.ok(replica, "failover force");
+        net.advance(50);
+    }
+    net.silent = [0].into();
+    net.advance(4800);
+    let winner = if net.id(3) < net.id(6) { 3 } else { 6 };
+    assert_eq!([3, 6].map(|i| net.nodes[i].myself().is_master()), [3, 6].map(|i| i == winner));
+}
