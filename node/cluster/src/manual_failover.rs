@@ -72,7 +72,7 @@ pub(crate) struct ManualFailover {
     relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
-    /// On the replica: one with a lesser ID has a manual failover too. If both went on asking, each would keep its voters.
+    /// On the replica: a replica with a lesser ID that has a manual failover too. If both went on asking, the votes would stay split.
     pub(crate) rival: Option<NodeId>,
     pub(crate) cause: Cause,
 }

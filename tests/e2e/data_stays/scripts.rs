@@ -378,29 +378,18 @@ fn a_replica_keeps_what_it_has_received_until_a_script_that_wrote_on_a_sibling_e
 }
 
 #[test]
-fn a_replica_that_is_elected_kills_all_slow_scripts_of_a_transaction() {
-    for core in [0, 1] {
+fn a_replica_that_is_elected_kills_the_scripts_that_keep_it_busy() {
+    let script = format!("EVAL_RO \"{AWAIT_SIGN}\" 0");
+    for (core, scripts) in [(0, 1), (1, 1), (0, 2), (1, 2)] {
         let (server, mut master) = with_mixed_roles();
         let (mut caller, mut replica) = (server.client_on(core), server.core(0));
-        let script = format!("EVAL_RO \"{AWAIT_SIGN}\" 0");
-        expect(&mut caller, &format!("MULTI;{script};{script}"), "+QUEUED");
-        send(&mut caller, "EXEC");
+        if scripts == 2 {
+            expect(&mut caller, &format!("MULTI;{script};{script}"), "+QUEUED");
+        }
+        send(&mut caller, if scripts == 2 { "EXEC" } else { &script });
         wait_until("the script is suspended", || replica.line("PING").text().starts_with("BUSY"));
         master.kill();
-        assert_eq!(next(&mut caller).matches("Script killed").count(), 2);
-        wait_until("it takes writes", || replica.line("SET b new").text() == "OK");
-    }
-}
-
-#[test]
-fn a_replica_that_is_elected_kills_the_script_that_keeps_it_busy() {
-    for core in [0, 1] {
-        let (server, mut master) = with_mixed_roles();
-        let (mut caller, mut replica) = (server.client_on(core), server.core(0));
-        send(&mut caller, &format!("EVAL_RO \"{AWAIT_SIGN}\" 0"));
-        wait_until("the script is suspended", || replica.line("PING").text().starts_with("BUSY"));
-        master.kill();
-        assert!(next(&mut caller).starts_with("-ERR Script killed"));
+        assert_eq!(next(&mut caller).matches("-ERR Script killed").count(), scripts);
         wait_until("it takes writes", || replica.line("SET b new").text() == "OK");
     }
 }

@@ -67,7 +67,7 @@ pub fn complete_reply(core: &mut Core, begun: &Begun<'_>, reply: &mut Reply, mut
 fn may_reply_later(core: &Core, context: ExecContext) -> bool {
     // An invalidation must not overtake the reply that it is about.
     let may_be_cached = context.tracks || core.tracking.prefixes() > 0;
-    // The limits of a client do not see these replies, of which a pipeline could otherwise have many on each core.
+    // Output limits do not count a reply before it is complete, so under a limit a client gets only one such reply on each core.
     let has_limit = core.env.config().limits.client_output_buffer_limit[0].hard_bytes > 0
         || limit_of_all_clients(&core.env).is_some();
     context.may_block

@@ -50,7 +50,7 @@ pub fn request_aof_rewrite(core: &mut Core) -> Result<&'static str, Error> {
     if core.aof.rewrites.is_running() {
         return Err(IN_PROGRESS);
     }
-    // Not without being asked: the error may pass, and the new disk may be too small for a base file.
+    // Only BGREWRITEAOF drops the failed write of a moving AOF: the error may pass, and the new disk may be too small for a base file.
     if core.aof.has_error() && !core.aof.needs_rewrite() && core.aof.writes_to_former_folder() {
         abandon_files(core);
         return Ok(STARTED);

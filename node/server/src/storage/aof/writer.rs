@@ -57,7 +57,7 @@ struct Sync {
     position: u64,
 }
 
-/// A failed fsync whose file has not been replaced yet.
+/// A failed fsync whose file has not been replaced yet. The error of an AOF that has moved off its disk counts as one.
 #[derive(Debug)]
 struct SyncFailure {
     errno: i32,
@@ -159,7 +159,7 @@ impl Writer {
         self.sync_failure = Some(SyncFailure { errno: libc::EIO, is_of_current_file: true, is_new: false });
     }
 
-    /// Keeps the `errno` of abandoned files until the rewrite that has begun this one ends.
+    /// Reports the `errno` of the files in the old directory until the rewrite has replaced them, so that writes stay rejected.
     pub fn carry_error(&mut self, errno: i32) {
         self.sync_failure = Some(SyncFailure { errno, is_of_current_file: false, is_new: false });
     }
