@@ -353,6 +353,8 @@ marks! {
     StartTakesBackFullSync,
     /// A replica that is empty or was not in step does not stand for election.
     ReplicaAwaitsMaster,
+    /// CLUSTER FAILOVER FORCE waits until the replica has synchronized with its working master.
+    ForceAwaitsFirstSync,
     /// Two replicas of a shard have a manual failover, and one stops asking for votes.
     ManualCandidateGivesWay,
     /// A silent core is not suspected, because nothing could replace it.
@@ -423,6 +425,8 @@ marks! {
     GrantOutlivesSibling,
     /// A replica is promoted while its master has granted a slot.
     SuccessorDoubtsGrant,
+    /// The target of a migration offers its replicas the slots that it has been granted.
+    OfferFollowsGrant,
     /// A promoted replica takes a slot whose claim it had not heard from its master.
     SuccessorTakesOffer,
     /// A promoted replica deletes the keys of an import that its master did not finish.

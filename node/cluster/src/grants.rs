@@ -13,8 +13,8 @@
 //!
 //! If the claim does not come, the source cannot know whether the target's shard serves the slots. It stops claiming
 //! them, which lets a successor of the target take them (see `offers`), and holds their commands until the grant lapses
-//! (see `lapse`). The server ends the grant itself only with a Valkey node, and with a sibling, which answers or hangs up
-//! as long as it is a master.
+//! (see `lapse`). The server ends the grant itself only with a Valkey node, and with a sibling without replicas, which
+//! answers or hangs up.
 //!
 //! The replicas of the source and its `nodes.conf` learn of a grant before the target does. For a successor, and for the
 //! source after a restart, the slots are *in doubt*: it keeps their keys, and claims them when the doubt lapses.
@@ -32,7 +32,7 @@ use crate::state::Cluster;
 use crate::wire::{Extension, Heartbeat};
 
 /// How long a source waits for the target's claim before it stops claiming the slots itself, ms.
-const CLAIM_WAIT_MS: u64 = 500;
+pub(crate) const CLAIM_WAIT_MS: u64 = 500;
 
 /// Slots that another node may claim at any moment.
 #[derive(Debug)]
@@ -196,7 +196,7 @@ impl Cluster {
             // A target without slots is no voter, so `lapse` does not wait for it.
             let is_missing = |to: &Node| to.is_failed() && to.is_master() && !self.has_successor(to);
             let has_lapsed =
-                self.has_lapsed(grant.since) && !self.find_node(grant.to).is_some_and(is_missing);
+                self.may_resume(grant.since) && !self.find_node(grant.to).is_some_and(is_missing);
             if grant.must_lapse
                 && (has_lapsed || self.myself().is_replica() && !grant.slots.iter().any(is_ours))
             {
@@ -216,6 +216,24 @@ impl Cluster {
         if must_outbid && !self.may_be_replaced() {
             self.take_greatest_epoch();
         }
+    }
+
+    /// Called when the target has not claimed `slot` in time. Returns whether the grant must still lapse: the replicas of a
+    /// sibling may have an offer.
+    pub fn grant_declined(&mut self, slot: Slot, now: u64) -> bool {
+        let has_offered = |to| {
+            self.nodes
+                .find(to)
+                .is_some_and(|to| self.nodes[to].sibling && !self.nodes[to].replicas.is_empty())
+        };
+        let mut grants = self.slots.grants.iter_mut();
+        let Some(grant) = grants.find(|grant| grant.slots.contains(slot) && has_offered(grant.to)) else {
+            return false;
+        };
+        grant.must_lapse = true;
+        self.save_later(true);
+        self.finish(now);
+        true
     }
 
     /// Ends the grant of `slots`, if there is one. This node keeps those that nobody has claimed.
@@ -330,7 +348,7 @@ impl Cluster {
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self) {
         let slots = self.slots_left_in_doubt();
-        if slots.is_empty() || !self.has_lapsed(0) {
+        if slots.is_empty() || !self.may_resume(0) {
             return;
         }
         // A second master of the shard or its successor has the keys of what it has granted, and gets the time to claim them.

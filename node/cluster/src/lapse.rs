@@ -3,6 +3,9 @@
 //! A target may take granted slots, or hold back its claim to them, for as long as a pause lasts. Its successor takes
 //! them as soon as it has heard from all nodes. So a grant, an offer or a doubt *lapses* only when all nodes have been in
 //! contact for the length of a pause. That time starts again while a node is missing, and after each failover.
+//!
+//! Two nodes can differ on who is missing. So a grant or a doubt also lasts while any node announces an open offer, whose
+//! keys would be outdated by the source's next write.
 
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
@@ -16,6 +19,7 @@ impl Cluster {
     /// Called at every tick: settles what is left of moves.
     pub(crate) fn settle_moves(&mut self, now: u64) {
         self.slots.contact = None;
+        self.announce_open_offers(now);
         if self.slots.grants.is_empty()
             && self.slots.offers.is_empty()
             && self.slots.replaced_at.is_none()
@@ -55,5 +59,10 @@ impl Cluster {
     /// Whether what has been open `since` that time has lapsed.
     pub(crate) fn has_lapsed(&self, since: u64) -> bool {
         self.has_heard_all_for(since, self.config.manual_failover_timeout)
+    }
+
+    /// Whether this shard may write again to slots that it has granted at the time `since`.
+    pub(crate) fn may_resume(&self, since: u64) -> bool {
+        self.has_lapsed(since) && !self.nodes().any(|node| node.has_open_offers && !node.is_failed())
     }
 }

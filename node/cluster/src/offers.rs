@@ -6,8 +6,9 @@
 //!
 //! - SETSLOT NODE ends a move by MIGRATE. The keys are on no other shard, so the replica takes the slot when it is
 //!   promoted.
-//! - An atomic migration says which slots it will ask for (`move_notes`). The source may keep them after all. So a
-//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them.
+//! - An atomic migration says which slots it has been granted (`move_notes`). The source may get them back after all. So a
+//!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them. As long as it might,
+//!   the offer is *open*. Its packets say so, and the source does not resume its writes (see `lapse`).
 //!
 //! The former master may return with its claim. It does not serve until its successor has had the time to take the slots.
 //!
@@ -21,6 +22,7 @@ use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::effects::Effect;
+use crate::grants::CLAIM_WAIT_MS;
 use crate::handover::slot_count_text;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
@@ -105,6 +107,17 @@ impl Cluster {
                 self.take_offer(slot, now);
             }
         }
+    }
+
+    /// Tells all nodes when this one begins or ceases to have open offers. Most end with the claim before that is due.
+    pub(crate) fn announce_open_offers(&mut self, now: u64) {
+        let is_open = |(slot, offer): (&Slot, &Offer)| {
+            let is_ours = self.slots.owner(*slot).is_some_and(|owner| self.same_shard(owner, self.me));
+            !offer.is_final && !is_ours && (offer.is_stored || now > offer.since + CLAIM_WAIT_MS)
+        };
+        let has_open_offers = self.slots.offers.iter().any(is_open);
+        let before = std::mem::replace(&mut self.nodes[self.me].has_open_offers, has_open_offers);
+        self.todo.announce |= before != has_open_offers;
     }
 
     /// Takes the offered slots that no other shard claims, and forgets the offers that have lapsed.

@@ -182,6 +182,8 @@ impl Cluster {
             node.hides_offset = header.message_flags & message_flag::HIDES_OFFSET != 0;
             node.has_unranked_data = header.message_flags & message_flag::UNRANKED_DATA != 0;
             node.stored = Stored::of_sender(header);
+            node.has_open_offers = header.own_flags & own_flag::RINGMASTER != 0
+                && header.message_flags & message_flag::OPEN_OFFERS != 0;
         }
         node.is_ringmaster = header.own_flags & own_flag::RINGMASTER != 0;
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;

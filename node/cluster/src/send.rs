@@ -27,6 +27,7 @@ impl Cluster {
         let paused = if myself.is_master() && self.manual.paused { message_flag::PAUSED } else { 0 };
         let hides_offset = u8::from(self.replication.hides_offset) * message_flag::HIDES_OFFSET;
         let unranked_data = u8::from(myself.has_unranked_data) * message_flag::UNRANKED_DATA;
+        let open_offers = u8::from(myself.has_open_offers) * message_flag::OPEN_OFFERS;
         Header {
             port,
             current_epoch: self.current_epoch,
@@ -40,7 +41,12 @@ impl Cluster {
             bus_port: ports.bus,
             flags: myself.flags,
             state_fail: !self.is_ok(),
-            message_flags: message_flags | paused | hides_offset | unranked_data | self.stored_flag(),
+            message_flags: message_flags
+                | paused
+                | hides_offset
+                | unranked_data
+                | open_offers
+                | self.stored_flag(),
             process: self.process,
             plan: self.announced_plan(),
             // A node that stands for Redis in the simulator has doubts all the same, so it must not hide them.

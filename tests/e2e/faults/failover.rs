@@ -111,6 +111,20 @@ fn the_source_is_replaced_during_the_grant() {
     atomically("FAILOVER-GRANTED", From::Peer, "failover-granted", SOURCE);
 }
 
+/// The source resumes its writes at once, so the copy must never be used.
+#[test]
+fn the_successor_of_a_target_has_no_offer_without_a_grant() {
+    let mut stage = stage();
+    let mut keys = Keys::of(&stage.nodes[SOURCE]);
+    keys.fill(stage.nodes[OTHER].port);
+    atomic::stopped_at(&stage, &mut keys, ("REQUEST-FAILOVER", From::Node, "failover-paused"));
+    stage.nodes[TARGET].kill();
+    let successor = &stage.nodes[REPLICA_OF[1].1];
+    let file = || std::fs::read_to_string(successor.folder.join("nodes.conf")).expect("it has one");
+    wait_until("its replica takes over", || file().contains("myself,master"));
+    assert!(!file().contains("offeredSlots"), "{}", file());
+}
+
 #[test]
 fn slots_do_not_change_owners_without_the_replicas_of_both_masters() {
     let stage = stage();

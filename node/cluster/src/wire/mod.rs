@@ -94,6 +94,8 @@ pub mod message_flag {
     pub const UNRANKED_DATA: u8 = 64;
     /// Likewise: two bits for a [`crate::Stored`].
     pub const STORED: u8 = 48;
+    /// Likewise: the sender may yet take slots whose keys its shard has imported.
+    pub const OPEN_OFFERS: u8 = 8;
 }
 
 /// Flags in a byte that Redis and Valkey leave unused.

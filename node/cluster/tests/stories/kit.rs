@@ -41,6 +41,8 @@ pub struct Net {
     pub silent: BTreeSet<usize>,
     /// Nodes that receive, but whose packets are lost.
     pub mute: BTreeSet<usize>,
+    /// Pairs of nodes that cannot reach each other.
+    pub apart: BTreeSet<[usize; 2]>,
     /// Replication offsets by node.
     pub offsets: BTreeMap<usize, i64>,
     /// The generations of their replication IDs.
@@ -88,6 +90,7 @@ impl Net {
             doomed: None,
             silent: BTreeSet::new(),
             mute: BTreeSet::new(),
+            apart: BTreeSet::new(),
             offsets: BTreeMap::new(),
             generations: BTreeMap::new(),
             left_behind: BTreeSet::new(),
@@ -290,6 +293,7 @@ impl Net {
                     && !self.silent.contains(&i)
                     && !self.silent.contains(&to)
                     && !self.mute.contains(&i)
+                    && !self.apart.iter().any(|pair| pair.contains(&i) && pair.contains(&to))
                 {
                     self.nodes[to].handle_data(other, &bytes, self.now);
                 }

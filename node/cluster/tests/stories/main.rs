@@ -14,6 +14,7 @@ mod in_sync;
 mod kit;
 mod moves;
 mod moves_and_failovers;
+mod open_offers;
 mod orders;
 mod returning_target;
 mod siblings;

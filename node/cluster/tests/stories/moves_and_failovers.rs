@@ -7,7 +7,7 @@ use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 
 /// The replicas of the source and of the target.
-const SOURCE_REPLICA: usize = 5;
+pub const SOURCE_REPLICA: usize = 5;
 pub const TARGET_REPLICA: usize = 7;
 
 /// Five shards, so that elections need neither the source nor the target.
@@ -17,7 +17,7 @@ fn cluster() -> (Net, Slot) {
     (net, slot)
 }
 
-fn tell(net: &mut Net, replica: usize, note: MoveNote, slot: Slot) {
+pub fn tell(net: &mut Net, replica: usize, note: MoveNote, slot: Slot) {
     net.with(replica, |node, now| node.apply_move_note(&note.text(&[slot].into_iter().collect()), now));
 }
 

@@ -8,7 +8,7 @@ use cluster::{ClientTransport, Cluster, Effect, ProcessId, Random, SetSlot, Sibl
 const NOW: u64 = 1_700_000_000_000;
 
 /// Creates a process with `cores` bootstrapped cores, then `strangers` separate nodes.
-fn process(cores: usize, strangers: usize) -> Net {
+pub fn process(cores: usize, strangers: usize) -> Net {
     process_by(9, cores, strangers)
 }
 

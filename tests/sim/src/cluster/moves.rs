@@ -149,6 +149,8 @@ pub(crate) enum TransferStep {
     Requested(u64, u64, u64),
     /// To the target: it owns the slots. Contains the time at which it learned of the pause, and the epoch of the source.
     Granted(u64, u64),
+    /// To the target: its replicas know of the grant. Contains the same.
+    Offered(u64, u64),
 }
 
 /// The next step of a handover between cores.
@@ -420,7 +422,6 @@ impl World {
                 let had: Vec<(Slot, u8)> = keys.filter(|key| self.moves.keys[source].contains(key)).collect();
                 self.moves.keys_mut(target).extend(had);
                 self.share_keys(target);
-                self.tell_replicas(target, MoveNote::Offered(from), slots);
                 TransferStep::Requested(since, now, epoch)
             }
             TransferStep::Requested(since, ..) if now - since > PAUSE_MS / 2 => return None,
@@ -439,8 +440,16 @@ impl World {
                 self.push(now + 1, Event::Move(Move::AwaitClaim(transfer.clone(), until)));
                 TransferStep::Granted(heard, epoch)
             }
-            TransferStep::Granted(heard, _) if now - heard > PAUSE_MS / 4 => return None,
-            TransferStep::Granted(_, epoch) => {
+            TransferStep::Granted(heard, _) | TransferStep::Offered(heard, _)
+                if now - heard > PAUSE_MS / 4 =>
+            {
+                return None;
+            }
+            TransferStep::Granted(heard, epoch) => {
+                self.tell_replicas(target, MoveNote::Offered(from), slots);
+                self.replicas_follow(target, slots).then_some(TransferStep::Offered(heard, epoch))?
+            }
+            TransferStep::Offered(_, epoch) => {
                 self.with(target, |brain, now| brain.take_granted_slots(slots, from, Some(epoch), now));
                 self.note_claims(target);
                 return None;
@@ -468,6 +477,11 @@ impl World {
                 && transfer.slots.iter().any(|slot| brain.serves(*slot) && brain.is_granted(*slot))
         {
             return Some((self.now + 5, Move::AwaitClaim(transfer, until)));
+        }
+        let mut must_lapse = false;
+        self.with(transfer.source, |brain, now| must_lapse = brain.grant_declined(transfer.slots[0], now));
+        if must_lapse && until < u64::MAX {
+            return Some((self.now + 5, Move::AwaitClaim(transfer, u64::MAX)));
         }
         self.with(transfer.source, |brain, now| brain.end_grant(&transfer.slots, now));
         None

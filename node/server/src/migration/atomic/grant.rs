@@ -133,13 +133,21 @@ impl Grant<'_> {
                 }
                 () => is_late,
             };
-            if is_over {
+            if is_over && !self.await_offers() {
                 break;
             }
             executor::sleep(if is_late { LATE_POLL } else { OWNER_POLL }).await;
         }
         self.hold_reads(false);
         Ok(self.have_left(shard))
+    }
+
+    /// Whether the grant must yet lapse, although the target has given up.
+    fn await_offers(&self) -> bool {
+        let core = &mut *self.core.borrow_mut();
+        let must_lapse = core.cluster.grant_declined(self.slots[0], core.env.bus_now());
+        core.apply_cluster_effects();
+        must_lapse
     }
 
     fn hold_reads(&self, is_held: bool) {

@@ -18,9 +18,11 @@ use crate::client::connection::Client;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::migration::Migration;
-use crate::migration::atomic::abort::{COMMAND_FAILED, fail_hopeless_imports, fail_import, owns_all};
+use crate::migration::atomic::abort::{
+    COMMAND_FAILED, fail_hopeless_imports, fail_import, fail_import_because, owns_all,
+};
 use crate::migration::atomic::import_file::{NOT_LOGGED, begin_storing_import};
-use crate::migration::atomic::import_replicas::begin_replicating_import;
+use crate::migration::atomic::import_replicas::{begin_offering_import, begin_replicating_import};
 use crate::migration::atomic::imports::{Import, Progress};
 use crate::migration::atomic::{MANUAL_MIGRATION, NOT_A_MASTER, role_forbids_migration};
 use crate::migration::log::{Direction, MigrationJob};
@@ -39,6 +41,8 @@ const WRONG_OWNER: Error = Error::new("ERR Target node does not agree about curr
 const BUSY: Error = Error::new("ERR Slot is already being imported on the target by a different migration");
 
 const CANNOT_SAVE: Error = Error::new("ERR Target node cannot write its cluster configuration file");
+
+const LATE_GRANT: &str = "Slots were granted too late";
 
 /// How often to check whether a claim is on disk.
 const SAVED_POLL: Duration = Duration::from_micros(500);
@@ -74,11 +78,8 @@ impl Migration {
     /// Records that `sender` has sent `word`. `None` if its import has ended.
     fn advance_import(&mut self, env: &Env, sender: SessionId, word: &str) -> Option<Step> {
         let (Import { name, progress, .. }, now_ms) = (self.imports.of_mut(sender)?, env.bus_now());
-        if progress.is_granted_by(word) {
-            // The source grants the slots in the first half of its pause. This check uses up at most another quarter,
-            // which leaves a quarter for the claim to reach the source.
-            let is_late = progress.waited_ms(now_ms) > env.config().cluster.manual_failover_timeout / 4;
-            return Some(if is_late { Step::Fail("Slots were granted too late") } else { Step::Claim });
+        if progress.accept_grant(word) {
+            return Some(if progress.is_late(env) { Step::Fail(LATE_GRANT) } else { Step::Claim });
         }
         let Some((state, response)) = progress.advance(word, now_ms) else {
             return Some(Step::Fail("Unexpected state machine transition"));
@@ -99,18 +100,6 @@ fn register_import(core: &mut Core, sender: SessionId, name: NodeId, source: Nod
     notice!("Slot migration {name} started: importing {} slots from node {source}.", slots.iter().count());
     core.migration.imports.add(Import { name, source, slots, sender, progress: Progress::default() });
     core.migration.imports.hide_keys(&mut core.data);
-}
-
-/// Asks the replicas to acknowledge the keys that `sender` has sent, and tells them when these are all. Returns the
-/// offset that they must reach, unless there are no replicas.
-pub(super) fn ask_replicas(core: &mut Core, sender: SessionId) -> Option<u64> {
-    let import = core.migration.imports.of(sender).filter(|_| core.cluster.has_replicas())?;
-    Some(match import.progress.is_complete() {
-        true => {
-            core.replication.send_move_note(&core.cluster, MoveNote::Offered(import.source), &import.slots)
-        }
-        false => core.replication.ask_for_offset(),
-    })
 }
 
 /// CLUSTER SYNCSLOTS ESTABLISH: from now on, `client` is the node `source` and sends the keys of `slots`.
@@ -147,7 +136,13 @@ pub fn advance_import(core: &mut Core, client: &mut Client, word: &str, epoch: O
     match core.migration.advance_import(&core.env, client.session(), word) {
         None => client.shut(),
         Some(Step::Fail(why)) => fail_import(core, client, why),
-        Some(Step::Claim) => claim_import(core, client, epoch),
+        Some(Step::Claim) if core.cluster.has_replicas() => {
+            begin_offering_import(core, client.session(), epoch);
+        }
+        Some(Step::Claim) => match claim_import(core, client.session(), epoch) {
+            true => client.end_import(),
+            false => client.shut(),
+        },
         Some(Step::Respond(response)) => {
             let sender = client.session();
             if !begin_replicating_import(core, sender, response)
@@ -160,15 +155,14 @@ pub fn advance_import(core: &mut Core, client: &mut Client, word: &str, epoch: O
     }
 }
 
-/// Claims the slots, which the source has granted while its writes are paused.
-fn claim_import(core: &mut Core, client: &mut Client, source_epoch: Option<u64>) {
+/// Claims the slots, which `sender` has granted while its writes are paused. False if the import has failed.
+pub(super) fn claim_import(core: &mut Core, sender: SessionId, source_epoch: Option<u64>) -> bool {
     fail_hopeless_imports(core);
     if !sync_imported_keys(core) {
-        return fail_import(core, client, NOT_LOGGED);
+        fail_import_because(core, sender, NOT_LOGGED);
     }
     let Core { data, migration, .. } = core;
-    let Some(import) = migration.imports.take_of(client.session()) else { return client.shut() };
-    client.end_import();
+    let Some(import) = migration.imports.take_of(sender) else { return false };
     migration.imports.hide_keys(data);
     let sibling = core.mesh.core_of(import.source);
     if let Some((sibling, slot)) = sibling.zip(import.slots.iter().next()) {
@@ -188,6 +182,7 @@ fn claim_import(core: &mut Core, client: &mut Client, source_epoch: Option<u64>)
     notice!("Slot migration {} completed: this node serves the slots now.", import.name);
     let Core { env, migration, .. } = core;
     migration.log.end(env, import.name, "success", "");
+    true
 }
 
 /// Holds all replies, and the writes to `slots`, until their claim is on disk. After a crash before that, the source has

@@ -2,14 +2,18 @@
 //!
 //! The source deletes its keys when it hears of the claim, and the target may fail right after that. So the target
 //! answers the source only when its replicas have caught up: once before the source pauses, which keeps the pause short,
-//! and once before it asks for the slots. By then they also know of the slots, and take them if they are promoted.
+//! and once before it asks for the slots. After the grant it offers them the slots, which they take if they are promoted,
+//! and waits for them again. An earlier offer would outlive a source that resumes its writes without a grant.
 
 use std::time::{Duration, Instant};
+
+use base::probe::{self, Mark};
+use cluster::MoveNote;
 
 use crate::core::Core;
 use crate::migration::atomic::REPLICAS_LAG;
 use crate::migration::atomic::abort::fail_import_because;
-use crate::migration::atomic::import::ask_replicas;
+use crate::migration::atomic::import::claim_import;
 use crate::migration::atomic::import_file::{begin_storing_import, tell_source};
 use crate::migration::replicas::replicas_reach;
 use crate::process::session::SessionId;
@@ -18,10 +22,10 @@ use crate::scripts::spawn_between_scripts;
 /// Has `response` sent to `sender` when the replicas and the files have the keys that it has sent. False if there are no
 /// replicas to wait for.
 pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'static str) -> bool {
-    if response == "ACK" {
+    if response == "ACK" || !core.cluster.has_replicas() {
         return false;
     }
-    let Some(offset) = ask_replicas(core, sender) else { return false };
+    let offset = core.replication.ask_for_offset();
     let deadline =
         Instant::now() + Duration::from_secs(u64::from(core.env.config().replication.repl_timeout));
     spawn_between_scripts(core, move |core| async move {
@@ -39,4 +43,26 @@ pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'
         }
     });
     true
+}
+
+/// Offers the replicas the slots that `sender` has granted, and claims them when the replicas know.
+pub fn begin_offering_import(core: &mut Core, sender: SessionId, source_epoch: Option<u64>) {
+    let Some(import) = core.migration.imports.of(sender) else { return };
+    probe::mark(Mark::OfferFollowsGrant);
+    let offset =
+        core.replication.send_move_note(&core.cluster, MoveNote::Offered(import.source), &import.slots);
+    spawn_between_scripts(core, move |core| async move {
+        let is_awaited = |core: &Core| {
+            core.migration.imports.of(sender).is_some_and(|import| !import.progress.is_late(&core.env))
+        };
+        let is_known = replicas_reach(&core, offset, is_awaited).await;
+        let core = &mut *core.borrow_mut();
+        if !is_known {
+            fail_import_because(core, sender, REPLICAS_LAG);
+        } else if claim_import(core, sender, source_epoch)
+            && let Some(source) = core.clients.of_mut(sender)
+        {
+            source.end_import();
+        }
+    });
 }

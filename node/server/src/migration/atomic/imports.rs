@@ -5,6 +5,7 @@ use cluster::{Cluster, SlotSet};
 
 use crate::client::connection::Client;
 use crate::keyspace::Data;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 
 /// The word that asks for the slots.
@@ -45,13 +46,15 @@ enum Stage {
     Changes,
     /// The source has paused, and was asked for the slots.
     Requested,
+    /// The source has granted them.
+    Granted,
 }
 
 /// How far the source has got.
 #[derive(Default)]
 pub struct Progress {
     stage: Stage,
-    /// When this stage began, by the clock of the bus.
+    /// When the source was last asked for something, by the clock of the bus.
     since_ms: u64,
     /// When the source last sent something, steady ms.
     heard_ms: u64,
@@ -60,14 +63,18 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Whether the source has sent all keys.
-    pub fn is_complete(&self) -> bool {
-        self.stage == Stage::Requested
+    /// Whether the source has granted the slots.
+    pub fn is_granted(&self) -> bool {
+        self.stage == Stage::Granted
     }
 
-    /// Whether the source grants the slots with `word`, after it was asked for them.
-    pub fn is_granted_by(&self, word: &str) -> bool {
-        self.is_complete() && word == "failover-granted"
+    /// Takes `word` as the grant of the slots, if it is that and the source was asked for them.
+    pub fn accept_grant(&mut self, word: &str) -> bool {
+        let is_grant = self.stage == Stage::Requested && word == "failover-granted";
+        if is_grant {
+            self.stage = Stage::Granted;
+        }
+        is_grant
     }
 
     /// Enters the stage that follows `word` of the source. Returns the new state of the migration, if it has changed,
@@ -104,9 +111,11 @@ impl Progress {
         self.silent_s >= seconds
     }
 
-    /// How long the present stage has lasted, in ms.
-    pub fn waited_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.since_ms)
+    /// Whether the source may resume its writes before a claim reaches it.
+    ///
+    /// It grants the slots in the first half of its pause. This allows another quarter, which leaves a quarter for the claim.
+    pub fn is_late(&self, env: &Env) -> bool {
+        env.bus_now().saturating_sub(self.since_ms) > env.config().cluster.manual_failover_timeout / 4
     }
 }
 
