@@ -77,6 +77,13 @@ impl Cluster {
         is_empty && self.config.replica_no_failover == NoFailover::IfEmpty
     }
 
+    /// Whether FORCE would replace the data of a working `master` with what this replica has from an earlier run or shard.
+    pub(crate) fn awaits_first_sync(&self, master: NodeIndex) -> bool {
+        let node = &self.nodes[master];
+        let may_be_ahead = node.offset_received == 0 || node.offset > self.replication.offset;
+        !self.has_live_data && !node.is_unreachable() && may_be_ahead
+    }
+
     /// Whether the master has gone on without this replica for longer than a handshake takes, since `had_data_at`.
     pub(crate) fn is_outlived_by_master(&self) -> bool {
         let was_brief = self.nodes[self.my_master()].data_received <= self.had_data_at + LAG_MS;

@@ -47,6 +47,7 @@ const RELOG_MS: u64 = 1000;
 enum Obstacle {
     DataAge,
     Empty,
+    FirstSync,
     OutOfStep,
     OutOfSync,
     StreamStuck,
@@ -131,6 +132,10 @@ impl Cluster {
         }
         if self.replication.is_stuck {
             return self.stand_back(Obstacle::StreamStuck, now);
+        }
+        if self.manual.is_forced && self.awaits_first_sync(master) {
+            probe::mark(Mark::ForceAwaitsFirstSync);
+            return self.stand_back(Obstacle::FirstSync, now);
         }
         if may_lag && self.is_data_too_old(now) {
             return self.log_obstacle(Obstacle::DataAge, now);
@@ -424,6 +429,9 @@ impl Cluster {
             }
             Obstacle::Empty => {
                 "I have no data from my primary, and 'cluster-replica-no-failover' is if-empty."
+            }
+            Obstacle::FirstSync => {
+                "My primary is not flagged as failing, and I have not synchronized with it yet."
             }
             Obstacle::OutOfStep => {
                 "I may be missing writes from my primary. Waiting up to the node timeout for it to come back."

@@ -390,3 +390,30 @@ fn of_two_replicas_that_are_forced_at_once_one_gives_way() {
     let winner = if net.id(3) < net.id(6) { 3 } else { 6 };
     assert_eq!([3, 6].map(|i| net.nodes[i].myself().is_master()), [3, 6].map(|i| i == winner));
 }
+
+/// The replica has restarted without its data, and gets FORCE at once.
+fn forced_before_its_first_sync() -> Net {
+    let mut net = shards(|_| {});
+    net.kill(3);
+    net.unlinked.insert(3);
+    net.offsets.insert(3, 0);
+    net.restart(3);
+    net.ok(3, "failover force");
+    net.advance(2000);
+    assert!(net.nodes[3].myself().is_replica() && net.logged(3, "I have not synchronized"));
+    net
+}
+
+#[test]
+fn force_waits_for_the_first_sync_with_a_working_master() {
+    let mut net = forced_before_its_first_sync();
+    net.unlinked.clear();
+    assert!(time_to_promotion(&mut net) < 1000);
+}
+
+#[test]
+fn force_does_not_wait_for_a_master_that_has_failed() {
+    let mut net = forced_before_its_first_sync();
+    net.kill(0);
+    assert!(time_to_promotion(&mut net) < 2000);
+}
