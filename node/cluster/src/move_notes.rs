@@ -12,7 +12,7 @@ use crate::state::Cluster;
 /// What has happened to some slots.
 #[derive(Debug, Clone, Copy)]
 pub enum MoveNote {
-    /// This node has sent all their keys and granted them, and the master is about to claim them (see `offers`).
+    /// This node has sent all their keys, and the master is about to claim them (see `offers`).
     Offered(NodeId),
     /// This node has asked the master for them, and its claim will exceed this epoch.
     Requested(NodeId, u64),

@@ -108,7 +108,7 @@ pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
     replication.end_offer(&import.slots);
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
-        if import.progress.is_granted() {
+        if import.progress.is_complete() {
             replication.send_move_note(cluster, MoveNote::Dropped, &import.slots);
         }
         let foreign = import.slots.iter().filter(|slot| !cluster.serves(*slot)).collect();

@@ -136,9 +136,7 @@ pub fn advance_import(core: &mut Core, client: &mut Client, word: &str, epoch: O
     match core.migration.advance_import(&core.env, client.session(), word) {
         None => client.shut(),
         Some(Step::Fail(why)) => fail_import(core, client, why),
-        Some(Step::Claim) if core.cluster.has_replicas() => {
-            begin_offering_import(core, client.session(), epoch);
-        }
+        Some(Step::Claim) if begin_offering_import(core, client.session(), epoch) => {}
         Some(Step::Claim) => match claim_import(core, client.session(), epoch) {
             true => client.end_import(),
             false => client.shut(),

@@ -4,6 +4,9 @@
 //! answers the source only when its replicas have caught up: once before the source pauses, which keeps the pause short,
 //! and once before it asks for the slots. After the grant it offers them the slots, which they take if they are promoted,
 //! and waits for them again. An earlier offer would outlive a source that resumes its writes without a grant.
+//!
+//! Redis and Valkey resume their writes after a timeout, so nothing may delay the claim. Their slots are offered before the
+//! target asks for them.
 
 use std::time::{Duration, Instant};
 
@@ -22,10 +25,13 @@ use crate::scripts::spawn_between_scripts;
 /// Has `response` sent to `sender` when the replicas and the files have the keys that it has sent. False if there are no
 /// replicas to wait for.
 pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'static str) -> bool {
-    if response == "ACK" || !core.cluster.has_replicas() {
-        return false;
-    }
-    let offset = core.replication.ask_for_offset();
+    let Core { cluster, migration, replication, .. } = core;
+    let import = migration.imports.of(sender).filter(|_| response != "ACK" && cluster.has_replicas());
+    let Some(import) = import else { return false };
+    let offset = match import.progress.is_complete() && !import.is_from_ringmaster(cluster) {
+        true => replication.send_move_note(cluster, MoveNote::Offered(import.source), &import.slots),
+        false => replication.ask_for_offset(),
+    };
     let deadline =
         Instant::now() + Duration::from_secs(u64::from(core.env.config().replication.repl_timeout));
     spawn_between_scripts(core, move |core| async move {
@@ -45,12 +51,14 @@ pub fn begin_replicating_import(core: &mut Core, sender: SessionId, response: &'
     true
 }
 
-/// Offers the replicas the slots that `sender` has granted, and claims them when the replicas know.
-pub fn begin_offering_import(core: &mut Core, sender: SessionId, source_epoch: Option<u64>) {
-    let Some(import) = core.migration.imports.of(sender) else { return };
+/// Offers the replicas the slots that `sender` has granted, and claims them when the replicas know. False if there are no
+/// replicas, or they know already.
+pub fn begin_offering_import(core: &mut Core, sender: SessionId, source_epoch: Option<u64>) -> bool {
+    let Core { cluster, migration, replication, .. } = core;
+    let import = migration.imports.of(sender).filter(|import| import.is_from_ringmaster(cluster));
+    let Some(import) = import.filter(|_| cluster.has_replicas()) else { return false };
     probe::mark(Mark::OfferFollowsGrant);
-    let offset =
-        core.replication.send_move_note(&core.cluster, MoveNote::Offered(import.source), &import.slots);
+    let offset = replication.send_move_note(cluster, MoveNote::Offered(import.source), &import.slots);
     spawn_between_scripts(core, move |core| async move {
         let is_awaited = |core: &Core| {
             core.migration.imports.of(sender).is_some_and(|import| !import.progress.is_late(&core.env))
@@ -65,4 +73,5 @@ pub fn begin_offering_import(core: &mut Core, sender: SessionId, source_epoch: O
             source.end_import();
         }
     });
+    true
 }

@@ -24,12 +24,16 @@ pub struct Import {
 }
 
 impl Import {
+    /// Whether the source waits until it knows how the migration has ended. Others resume their writes after a timeout.
+    pub fn is_from_ringmaster(&self, cluster: &Cluster) -> bool {
+        cluster.find_node(self.source).is_some_and(|node| node.sibling || node.is_ringmaster)
+    }
+
     /// Sends `CLUSTER SYNCSLOTS word` on the connection of the `source`, which expects commands, not replies.
     pub fn respond(&self, source: &mut Client, cluster: &Cluster, word: &str) {
-        let is_ringmaster =
-            cluster.find_node(self.source).is_some_and(|node| node.sibling || node.is_ringmaster);
         // See `grants` in the crate `cluster`. Versions that exchange no epochs ignore it.
-        let epoch = (word == REQUEST && is_ringmaster).then(|| cluster.myself().config_epoch.to_string());
+        let epoch = (word == REQUEST && self.is_from_ringmaster(cluster))
+            .then(|| cluster.myself().config_epoch.to_string());
         let words = Vec::from_iter(["CLUSTER", "SYNCSLOTS", word].into_iter().chain(epoch.as_deref()));
         source.reply_mut().array(words.len());
         words.iter().for_each(|word| source.reply_mut().bulk(word.as_bytes()));
@@ -63,9 +67,9 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Whether the source has granted the slots.
-    pub fn is_granted(&self) -> bool {
-        self.stage == Stage::Granted
+    /// Whether the source has sent all keys.
+    pub fn is_complete(&self) -> bool {
+        matches!(self.stage, Stage::Requested | Stage::Granted)
     }
 
     /// Takes `word` as the grant of the slots, if it is that and the source was asked for them.
