@@ -133,7 +133,7 @@ impl Cluster {
         if self.replication.is_stuck {
             return self.stand_back(Obstacle::StreamStuck, now);
         }
-        if self.manual.is_forced && self.awaits_first_sync(master) {
+        if self.manual.is_unasked && self.awaits_first_sync(master) {
             probe::mark(Mark::ForceAwaitsFirstSync);
             return self.stand_back(Obstacle::FirstSync, now);
         }

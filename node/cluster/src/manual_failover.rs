@@ -72,6 +72,8 @@ pub(crate) struct ManualFailover {
     relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
+    /// On the replica: whether that order stands alone. A master that asks for a successor offers no synchronization.
+    pub(crate) is_unasked: bool,
     /// On the replica: a replica with a lesser ID that has a manual failover too. If both went on asking, the votes would stay split.
     pub(crate) rival: Option<NodeId>,
     pub(crate) cause: Cause,
@@ -122,6 +124,7 @@ impl Cluster {
                 ));
                 self.start_forced_failover(now);
                 (self.manual.is_forced, self.manual.cause) = (true, Cause::Operator);
+                self.manual.is_unasked = true;
             }
             FailoverMode::Graceful => {
                 self.log_notice(format!(
@@ -142,7 +145,7 @@ impl Cluster {
             self.election.forget();
         }
         (self.manual.end, self.manual.ready) = (now + self.config.manual_failover_timeout, true);
-        (self.manual.relies_on_pause, self.manual.rival) = (false, None);
+        (self.manual.relies_on_pause, self.manual.rival, self.manual.is_unasked) = (false, None, false);
         self.todo.failover = true;
     }
 
