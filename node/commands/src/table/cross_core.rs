@@ -173,6 +173,15 @@ impl Command {
         matches!(self.cross_core, CrossCore::Script)
     }
 
+    /// Whether it may write a key for which clients can block.
+    #[inline]
+    pub fn may_fill(&self) -> bool {
+        self.is_script()
+            || self.has(WRITE)
+                && (matches!(self.group, Group::List | Group::SortedSet | Group::Geo | Group::Stream)
+                    || self.group == Group::Generic && !matches!(self.cross_core, CrossCore::Split(_)))
+    }
+
     /// Whether the command is about all keys of a database.
     #[inline]
     pub fn is_on_all_keys(&self) -> bool {

@@ -23,7 +23,7 @@ use crate::ingress::fan_out::run_server_part;
 use crate::ingress::slot_scripts::{begin_script, finish_script};
 use crate::ingress::{answers, deferred};
 use crate::mesh::frame;
-use crate::mesh::frame::{Header, Kind, Words};
+use crate::mesh::frame::{Header, Kind, Words, each_frame};
 use crate::mesh::sized_message::SizedMessage;
 use crate::prefetch::{REQUESTS, prefetch_keys};
 use crate::route::{self, OnReplicas, Route, RouteFlags, TRY_AGAIN};
@@ -378,8 +378,4 @@ fn watch_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Re
         core.watch.written(header.db, args[1]);
     }
     reply.ok();
-}
-
-pub(super) fn each_frame(mut frames: &[u8]) -> impl Iterator<Item = (Header, Words<'_>)> {
-    iter::from_fn(move || (!frames.is_empty()).then(|| frame::read_request(&mut frames)))
 }

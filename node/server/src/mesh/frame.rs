@@ -204,6 +204,11 @@ pub fn read_request<'a>(rest: &mut &'a [u8]) -> (Header, Words<'a>) {
     (read_request_into(rest, &mut words), words)
 }
 
+/// All requests of `frames`.
+pub fn each_frame(mut frames: &[u8]) -> impl Iterator<Item = (Header, Words<'_>)> {
+    std::iter::from_fn(move || (!frames.is_empty()).then(|| read_request(&mut frames)))
+}
+
 /// Like [`read_request`], but reuses `words` for the arguments.
 #[inline]
 pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Header {

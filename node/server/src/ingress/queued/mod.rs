@@ -18,7 +18,7 @@ pub use backlog::Backlogs;
 use base::key_slot;
 use base::probe::{self, Mark};
 use commands::Args;
-use commands::table::{self, CommandRef, CrossCore, DENYOOM, Group, Run, ServerCommand};
+use commands::table::{CommandRef, CrossCore, DENYOOM, Group, Run, ServerCommand};
 pub(super) use outbox::tie;
 pub use outbox::{Outbox, submit_pipelines};
 pub use run::run_pieces;
@@ -69,15 +69,6 @@ fn is_sharded(command: CommandRef) -> bool {
 pub(super) fn has_publisher(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
     core.env.process().core_count() > 1
         && (!is_sharded(command) || owner_of(core, key_slot(args[1])).is_some())
-}
-
-/// Whether a command may write a key for which clients can block.
-#[inline]
-fn may_fill(command: CommandRef) -> bool {
-    command.is_script()
-        || command.has(table::WRITE)
-            && (matches!(command.group, Group::List | Group::SortedSet | Group::Geo | Group::Stream)
-                || command.group == Group::Generic && !matches!(command.cross_core, CrossCore::Split(_)))
 }
 
 /// Whether a request must wait until the earlier ones of its client have run. Its parts are never refused once they are

@@ -12,7 +12,7 @@ use crate::coordinator::CoreSet;
 use crate::core::Core;
 use crate::ingress::log_order::is_logged;
 use crate::ingress::queued::backlog::advance_backlogs;
-use crate::ingress::queued::{may_fill, prepare_logs};
+use crate::ingress::queued::prepare_logs;
 use crate::mesh::frame::{self, Header};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
 use crate::scripts::is_function;
@@ -46,7 +46,7 @@ impl Batch {
             self.step += 1;
         }
         let libraries = header.warrant.filter(|_| is_function(command));
-        self.all.slots.push(SlotUse { core, slot: header.slot, may_fill: may_fill(command), libraries });
+        self.all.slots.push(SlotUse { core, slot: header.slot, may_fill: command.may_fill(), libraries });
         let piece = self.all.of(core, PIECE_LEN);
         piece.needs = Admits::Commands;
         frame::write_request(&mut piece.frames, &Header { step: self.step, ..header }, args);

@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::ingress::cross_core::{SplitCommand, keys_of, owner_of};
 use crate::ingress::forward::header_of;
 use crate::ingress::log_order::predecessor;
-use crate::ingress::queued::{is_message, is_sharded, may_fill};
+use crate::ingress::queued::{is_message, is_sharded};
 use crate::ingress::request::only_slot;
 use crate::mesh::frame::{self, Header, Kind};
 use crate::mesh::gates::{Admits, Pieces, SlotUse};
@@ -107,7 +107,7 @@ impl Plan {
         if !matches!(command.run, Run::Data(_)) || command.has_patterns(args) {
             return None;
         }
-        let (mut owners, may_fill) = (Cores::new(), may_fill(command));
+        let (mut owners, may_fill) = (Cores::new(), command.may_fill());
         for slot in keys_of(command, args).into_iter().map(key_slot) {
             let core_index = owner_of(core, slot)?;
             owners.push(core_index);
