@@ -77,6 +77,17 @@ fn a_pipeline_does_not_take_the_element_that_a_move_between_cores_waits_for() {
 }
 
 #[test]
+fn a_wait_on_several_cores_does_not_concern_other_keys_of_its_slots() {
+    let server = Server::start(4, &[]);
+    let (mut worker, mut client) = (server.client_on(1), server.client_on(2));
+    send(&mut worker, "XREAD BLOCK 0 STREAMS a b $ $");
+    wait_until("the worker waits", || client.info("blocked_clients") == "1");
+    let held = client.info("ringmaster_ingress_requests_held");
+    expect(&mut client, "MULTI;RPUSH {a}list x;XADD {b}log 1 f v;EXEC", "*[:1, 1-0]");
+    assert_eq!(client.info("ringmaster_ingress_requests_held"), held);
+}
+
+#[test]
 fn a_message_counts_as_one_request() {
     let server = Server::start(4, &[]);
     let mut client = server.client_on(0);

@@ -506,3 +506,16 @@ fn replies_wait_until_the_removal_of_a_member_is_on_disk() {
     keep(&mut net, &[]);
     assert!(net.seen.contains(&(0, cluster::Effect::HoldRepliesUntilSaved)));
 }
+
+#[test]
+fn force_does_not_wait_for_a_master_that_asks_for_a_successor() {
+    let mut net = cluster(1, &[3]);
+    [0, 3].into_iter().for_each(|i| net.kill(i));
+    net.unlinked.insert(3);
+    net.offsets.insert(0, 1000);
+    restart(&mut net, 3, true);
+    restart(&mut net, 0, false);
+    net.ok(3, "failover force");
+    net.advance(3000);
+    assert!(is_master(&net, 3));
+}

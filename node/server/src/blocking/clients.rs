@@ -11,7 +11,7 @@ use commands::Args;
 use commands::Block;
 use commands::table::{CommandRef, Group};
 use resp::Proto;
-use store::hash::Seeded;
+use store::hash::{Seeded, key_hash};
 use store::types::Stream;
 use store::{EntryRef, Type};
 
@@ -81,8 +81,8 @@ pub struct BlockedClients {
     claimers: BTreeSet<SessionId>,
     /// The number of waits that have keys in each slot.
     slots: BTreeMap<Slot, usize>,
-    /// The same for the waits that only a coordinator can serve, and how often these slots have changed.
-    awaited: BTreeMap<Slot, usize>,
+    /// The same by the hashes of keys for the waits that only a coordinator can serve, and how often these have changed.
+    awaited: BTreeMap<u64, usize>,
     awaited_version: usize,
     /// Cross-core waits that a pause, a migration or a script kept from running again, with their order.
     postponed: BTreeMap<SessionId, usize>,
@@ -253,10 +253,11 @@ impl Blocked {
         keys.map(|key| key_slot(key)).chain((!self.is_cross_core()).then_some(self.slot))
     }
 
-    /// Its slots, if a write there may take a coordinator to serve it. That can happen to a pop too, but these are too common.
-    fn awaited_slots(&self) -> impl Iterator<Item = Slot> {
+    /// The hashes of its keys, if a write may take a coordinator to serve it. That can happen to a pop too, but these are too
+    /// common.
+    fn awaited_keys(&self) -> impl Iterator<Item = u64> {
         let is_searched_pop = self.claim.is_some() && !self.is_xreadgroup();
-        (self.is_cross_core() && !is_searched_pop).then(|| self.slots()).into_iter().flatten()
+        self.keys.iter().filter(move |_| self.is_cross_core() && !is_searched_pop).map(|key| key_hash(key))
     }
 
     /// Whether it is the copy of a wait on another core.
@@ -275,14 +276,18 @@ impl Blocked {
     }
 }
 
-/// Changes the counts of `slots`. Returns how many slots have come or gone.
-fn count(counts: &mut BTreeMap<Slot, usize>, slots: impl Iterator<Item = Slot>, change: isize) -> usize {
+/// Changes the counts of `items`. Returns how many of them have come or gone.
+fn count<T: Copy + Ord>(
+    counts: &mut BTreeMap<T, usize>,
+    items: impl Iterator<Item = T>,
+    change: isize,
+) -> usize {
     let before = counts.len();
-    for slot in slots {
-        let count = counts.entry(slot).or_default();
+    for item in items {
+        let count = counts.entry(item).or_default();
         *count = count.saturating_add_signed(change);
         if *count == 0 {
-            counts.remove(&slot);
+            counts.remove(&item);
         }
     }
     before.abs_diff(counts.len())
@@ -405,7 +410,7 @@ impl BlockedClients {
         self.deadlines.extend(blocked.deadline_ms.map(|deadline| (deadline, session)));
         self.claimers.extend(blocked.claims().then_some(session));
         count(&mut self.slots, blocked.slots(), 1);
-        self.awaited_version += count(&mut self.awaited, blocked.awaited_slots(), 1);
+        self.awaited_version += count(&mut self.awaited, blocked.awaited_keys(), 1);
         self.sessions.insert(session, blocked);
     }
 
@@ -425,7 +430,7 @@ impl BlockedClients {
         }
         self.claimers.remove(&session);
         count(&mut self.slots, blocked.slots(), -1);
-        self.awaited_version += count(&mut self.awaited, blocked.awaited_slots(), -1);
+        self.awaited_version += count(&mut self.awaited, blocked.awaited_keys(), -1);
         Some(blocked)
     }
 
@@ -474,9 +479,9 @@ impl BlockedClients {
         owners.chain([Some(session.core), Some(self.core)]).collect()
     }
 
-    /// The slots with clients whom only a coordinator can serve, and a number that changes with them.
+    /// The hashes of the keys with clients whom only a coordinator can serve, and a number that changes with them.
     #[inline]
-    pub fn awaited_slots(&self) -> (impl Iterator<Item = Slot>, usize) {
+    pub fn awaited_keys(&self) -> (impl Iterator<Item = u64>, usize) {
         (self.awaited.keys().copied(), self.awaited_version)
     }
 

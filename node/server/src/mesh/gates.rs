@@ -19,10 +19,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Slot;
 use cluster::SlotSet;
+use commands::Args;
 use replication::Ticket;
 use runtime::{allocator, clock};
 use smallvec::SmallVec;
+use store::hash::key_hash;
 
+use crate::mesh::frame::{Header, Words, each_frame};
 use crate::mesh::joint_answer::JointAnswer;
 use crate::process::session::SessionId;
 
@@ -145,8 +148,8 @@ impl Pieces {
 struct Entry {
     promise: Promise,
     slots: SlotSet,
-    /// The slots with blocked clients whom only a coordinator can serve. Later pieces would come before it.
-    awaited: Vec<Slot>,
+    /// The hashes of the keys with blocked clients whom only a coordinator can serve. Later pieces would come before it.
+    awaited: Vec<u64>,
     /// The slot of a script that is running, and may be suspended before a transaction could run there.
     reserved: Option<Slot>,
     is_held: bool,
@@ -159,8 +162,20 @@ impl Entry {
     fn has(&self, used: &SlotUse, piece: &Piece) -> bool {
         self.slots.contains(used.slot)
             && used.libraries.is_none_or(|digest| digest == self.promise.libraries)
-            && !(used.may_fill && self.awaited.binary_search(&used.slot).is_ok())
             && !(piece.is_part() && self.reserved == Some(used.slot))
+    }
+
+    fn admits(&self, piece: &Piece) -> bool {
+        let is_awaited = |key: &[u8]| self.awaited.binary_search(&key_hash(key)).is_ok();
+        let wakes = |(header, words): (Header, Words<'_>)| {
+            let (command, mut wakes) = (header.command(), false);
+            if command.may_fill() {
+                let _ = command.each_key(&Args::new(&words), &mut |at| wakes |= is_awaited(words[at]));
+            }
+            wakes
+        };
+        self.promise.admits >= piece.needs
+            && (self.awaited.is_empty() || piece.is_posted() || !each_frame(&piece.frames).any(wakes))
     }
 }
 
@@ -322,7 +337,7 @@ impl Gates {
         }
         let place = |used: &SlotUse| pieces.partition_point(|piece| piece.core < used.core);
         let has_slot = |used: &SlotUse| entries[place(used)].has(used, &pieces[place(used)]);
-        if pieces.iter().zip(&entries).any(|(piece, entry)| entry.promise.admits < piece.needs)
+        if pieces.iter().zip(&entries).any(|(piece, entry)| !entry.admits(piece))
             || !slots.iter().all(has_slot)
         {
             return Err(Refusal::Closed);
@@ -396,10 +411,10 @@ impl Gates {
         self.all[usize::from(self.own)].finished.store(self.begun, SeqCst);
     }
 
-    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited ones in ascending
+    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited keys in ascending
     /// order. Returns whether that is a change.
     #[inline]
-    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, Vec<Slot>)) -> bool {
+    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, Vec<u64>)) -> bool {
         let is_open = promise.admits != Admits::Messages && !self.is_closed;
         let promise = if is_open { promise } else { Promise::default() };
         if mem::replace(&mut self.shown, promise) == promise {

@@ -64,7 +64,7 @@ impl Core {
             return mesh.gates_mut().show(Promise::default(), Default::default);
         }
         let ((busy, busy_count), (awaited, awaited_version)) =
-            (migration.busy_slots(), blocked.awaited_slots());
+            (migration.busy_slots(), blocked.awaited_keys());
         // A core closes its gate before it loses a slot or begins to move one, so the same numbers mean the same slots.
         let version =
             [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited_version];
