@@ -36,6 +36,8 @@ fn a_grant_lasts_while_the_successor_of_the_target_waits_for_another_node() {
 #[test]
 fn so_does_the_doubt_of_the_successor_of_the_source() {
     let (mut net, slot) = granted();
+    net.advance(3000);
+    assert!(net.nodes[TARGET_REPLICA].myself().is_master());
     net.kill(0);
     net.advance(30_000);
     assert!(net.nodes[SOURCE_REPLICA].myself().is_master() && !net.nodes[SOURCE_REPLICA].serves(slot));
