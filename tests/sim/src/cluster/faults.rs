@@ -62,6 +62,7 @@ impl World {
                 let cores = self.cores_of(process);
                 if cores.iter().all(|i| self.nodes[*i].cluster.is_none()) {
                     self.boot_process(&cores);
+                    cores.iter().for_each(|i| self.with(*i, |brain, now| brain.log_loaded(true, now)));
                 }
             }
             Fault::Restart(process) => {
