@@ -205,6 +205,26 @@ fn a_script_that_eval_has_brought_to_one_core_takes_no_lock_on_the_others() {
 }
 
 #[test]
+fn the_first_eval_of_a_script_in_a_transaction_is_not_serialized() {
+    let server = Server::start(4, &[]);
+    let mut client = server.client();
+    for step in 1..=3 {
+        let eval = format!("EVAL \"return redis.call('INCRBY', KEYS[1], {step})\" 1 b");
+        expect(&mut client, &format!("MULTI;DEL b;{eval};INCR c;EXEC"), "*[:");
+        expect(&mut client, "MGET b c", &format!("*[{step}, {step}]"));
+    }
+    assert_eq!(client.info("ringmaster_ingress_requests_locked"), "0");
+    // The earlier commands of the transaction do not find the script.
+    let sha = client.call(&["EVAL", "return redis.sha1hex('return 7')", "0"]).text();
+    expect(&mut client, &format!("MULTI;EVALSHA {sha} 0;EVAL \"return 7\" 0;EXEC"), "*[-NOSCRIPT");
+    expect(
+        &mut client,
+        &format!("SCRIPT FLUSH;MULTI;SCRIPT EXISTS {sha};EVAL \"return 7\" 0;EXEC"),
+        "*[*[:0], :7]",
+    );
+}
+
+#[test]
 fn transactions_are_whole_beside_scripts_pauses_and_slot_moves() {
     let server = Server::start(4, &[]);
     let (is_over, all) = (AtomicBool::new(false), KEYS.join(" "));

@@ -2,7 +2,7 @@
 
 use base::probe::{self, Mark};
 use base::{Slot, key_slot};
-use commands::table::{self, CommandRef, CrossCore, Run, ServerCommand};
+use commands::table::{self, CommandRef, CrossCore, Group, Run, ServerCommand};
 use commands::{Args, CommandResult};
 use config::ParallelScripts;
 
@@ -120,6 +120,20 @@ pub fn review_path(
     if is_new { path_of(core, client, command, args, keys) } else { path }
 }
 
+/// Compiles the EVALs of a transaction that is about to run, as far as its earlier commands cannot notice that.
+fn learn_scripts(core: &mut Core, client: &Client) {
+    let transaction = client.transaction().filter(|one| one.is_queueing() && !one.has_errors());
+    let queue = transaction.into_iter().flat_map(Transaction::queue);
+    for queued in queue.filter(|queued| queued.command.group == Group::Scripting) {
+        let words = queued.words();
+        let (command, args) = (queued.command, &Args::new(&words));
+        if !command.is_script() || core.scripting.lacks_script(command, args) {
+            return;
+        }
+        core.scripting.learn(command, args);
+    }
+}
+
 #[inline(always)]
 pub(super) fn path_of(
     core: &Core,
@@ -193,6 +207,7 @@ pub fn run_request(
         if client.awaits_commands() {
             return Next::TurnAway(Obstacle::Later);
         }
+        learn_scripts(core, client);
         let has_passed_gates = queued::start(core, client, command, args);
         if !has_passed_gates {
             return cross_core::start_pop(core, client, command, args)
