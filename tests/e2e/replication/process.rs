@@ -44,6 +44,19 @@ fn sender_of(master: &Server) -> u16 {
 }
 
 #[test]
+fn no_reply_becomes_part_of_the_stream() {
+    let (master, _replica) = pair();
+    for request in ["PING", "GET a", "NOPE", "REPLCONF nope 1", "REPLCONF listening-port 1;SELECT 0"] {
+        let mut replica = idle_replica(&master, 1);
+        send(&mut replica, request);
+        // The master may have sent its periodic PING.
+        while let Some(read) = replica.read() {
+            assert_eq!(read.to_string().replace('"', "").to_uppercase(), "*[PING]", "{request}");
+        }
+    }
+}
+
+#[test]
 fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
     let (master, _replica) = pair();
     let sender = sender_of(&master);

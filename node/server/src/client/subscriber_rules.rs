@@ -14,7 +14,13 @@ pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error>
         return Some(not_for_subscribers(command));
     }
     let touches_keys = command.flags & (table::WRITE | table::READONLY | table::MAY_REPLICATE) != 0;
-    ((client.options.monitor || client.role == Role::Replica) && touches_keys).then_some(STREAM_AND_KEYS)
+    // Any reply would become part of the replication stream.
+    let has_reply = !matches!(
+        command.run,
+        Run::Server(ServerCommand::Replconf | ServerCommand::Sync | ServerCommand::Psync)
+    );
+    (client.options.monitor && touches_keys || client.role == Role::Replica && has_reply)
+        .then_some(STREAM_AND_KEYS)
 }
 
 /// Whether a RESP2 client with subscriptions may run `command`. Others are forbidden, because in RESP2 the client cannot

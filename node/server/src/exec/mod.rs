@@ -89,6 +89,13 @@ impl Core {
             _ => self.check_and_run(client, args, read, path, asking),
         };
         if let Err(error) = outcome {
+            if client.is_replica() {
+                runtime::log::warning!(
+                    "Replica {} generated a reply to a command, disconnecting it.",
+                    client.peer()
+                );
+                return client.shut();
+            }
             client.break_transaction();
             client.discard_reply(mark, had_queue);
             let mark = client.reply().mark();

@@ -146,7 +146,9 @@ pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
             option => core.replication.configure_replica(&core.env, call.client, option, args[at + 1])?,
         }
     }
-    call.client.reply_mut().ok();
+    if !call.client.is_replica() {
+        call.client.reply_mut().ok();
+    }
     Ok(())
 }
 
