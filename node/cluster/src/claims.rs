@@ -6,11 +6,9 @@
 //! end.
 
 use base::Slot;
-use base::probe::{self, Mark};
 
 use crate::effects::Effect;
 use crate::node::{Node, NodeIndex};
-use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotBits, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::{Header, HeartbeatKind};
@@ -137,7 +135,7 @@ impl Cluster {
         if owner == Some(self.me) && self.is_unaware_of_import(claimer, slot) {
             // This packet does not show that all nodes know of the import.
             let heard = self.nodes[claimer].data_received;
-            self.slots.recent_imports.entry(slot).and_modify(|(_, since)| *since = heard.max(*since));
+            self.slots.recent_imports.entry(slot).and_modify(|import| import.since = heard.max(import.since));
             taken.contested |= wins;
             return;
         }
@@ -174,61 +172,6 @@ impl Cluster {
 
     fn is_arriving(&self, slot: Slot) -> bool {
         self.importing_from(slot).is_some() || self.is_offered(slot)
-    }
-
-    /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch
-    /// for another reason before it learned that. The keys are on this node, so this node takes a newer epoch.
-    fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
-        let giver = self.slots.recent_imports.get(&slot);
-        giver.is_some_and(|(giver, _)| self.same_shard(claimer, *giver)) && !self.same_shard(claimer, self.me)
-    }
-
-    /// Any packet counts as contact, but one that still claims an imported slot does not show that its sender knows better.
-    pub(crate) fn prolong_contested_imports(&mut self, sender: NodeIndex, header: &Header, now: u64) {
-        if self.slots.recent_imports.is_empty() || header.master.is_some() {
-            return;
-        }
-        for slot in slots_of(&without(header.slots, &self.claims_of(sender))) {
-            if self.serves(slot) && self.is_unaware_of_import(sender, slot) {
-                self.slots.recent_imports.entry(slot).and_modify(|(_, since)| *since = now);
-            }
-        }
-    }
-
-    /// Removes the entries of `recent_imports` that all nodes know about by now. After that, a claim with a greater
-    /// epoch is accepted as usual.
-    pub(crate) fn expire_recent_imports(&mut self) {
-        if !self.slots.recent_imports.is_empty()
-            && let Some(heard) = self.oldest_contact()
-        {
-            // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
-            // but that its successor is likely to have passed.
-            let is_unheard =
-                |(giver, since): &(NodeIndex, u64)| *since < heard && self.nodes[*giver].is_failed();
-            if self.slots.recent_imports.values().any(is_unheard)
-                && self.myself().is_master()
-                && !self.may_be_replaced()
-                && self.bump_epoch()
-            {
-                probe::mark(Mark::ImportOutbidsUnheardSource);
-                self.broadcast_pong(self.clock);
-            }
-            let before = self.slots.recent_imports.len();
-            // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
-            let mut to_ask = Vec::new();
-            self.slots.recent_imports.retain(|_, (giver, since)| {
-                let source = &self.nodes[*giver];
-                let may_claim = source.sibling && !source.is_failed() && source.offset_received <= *since;
-                if may_claim && *since < heard && !to_ask.contains(giver) {
-                    to_ask.push(*giver);
-                }
-                may_claim || *since >= heard
-            });
-            to_ask.into_iter().for_each(|giver| self.send_to_sibling(giver, SiblingMessage::Ping));
-            if self.slots.recent_imports.len() < before {
-                self.save_later(false);
-            }
-        }
     }
 
     /// Updates or ends the import of a slot whose owner changed.

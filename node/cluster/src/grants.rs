@@ -25,6 +25,7 @@ use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::handover::slot_count_text;
+use crate::imports::Import;
 use crate::node::{Node, NodeIndex};
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
@@ -270,7 +271,7 @@ impl Cluster {
         self.save_later(true);
         self.take_slots(slots, from, now);
         if let Some(giver) = self.nodes.find(from) {
-            self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, (giver, now))));
+            self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, Import::new(giver, now))));
         }
     }
 

@@ -42,6 +42,7 @@ mod handshake;
 mod health;
 mod heartbeat;
 mod identities;
+mod imports;
 mod in_sync;
 mod key_moves;
 mod lapse;

@@ -14,6 +14,7 @@ use base::{NODE_ID_LEN, NodeId, Slot};
 
 use crate::announced::accepted_text;
 use crate::config::Config;
+use crate::imports::Import;
 use crate::in_sync::InSync;
 use crate::node::{FLAG_NAMES, Flags, Node, NodeIndex};
 use crate::offers::Offer;
@@ -151,7 +152,7 @@ impl Cluster {
         for (name, slots) in sets.into_iter().filter(|(_, slots)| !slots.is_empty()) {
             let _ = write!(text, " {name} {}", slot_list(slots));
         }
-        let imports = self.slots.recent_imports.iter().map(|(slot, (giver, _))| (*slot, *giver));
+        let imports = self.slots.recent_imports.iter().map(|(slot, import)| (*slot, import.from));
         let offers = if self.stores_offers() { self.offered_slots() } else { BTreeMap::new() };
         for (name, groups) in [("recentImport", self.by_source(imports)), ("offeredSlots", offers)] {
             for (source, slots) in groups {
@@ -403,7 +404,7 @@ impl Parsed {
         cluster.slots.once_granted = self.once_granted.iter().filter(|slot| cluster.serves(*slot)).collect();
         for (giver, slots) in self.recent_imports {
             let Some(giver) = cluster.nodes.find(giver) else { continue };
-            cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, (giver, now))));
+            cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, Import::new(giver, now))));
         }
         for (from, slots) in self.offers {
             let Some(from) = cluster.nodes.find(from) else { continue };

@@ -24,6 +24,7 @@ use base::{NodeId, Slot};
 use crate::effects::Effect;
 use crate::grants::CLAIM_WAIT_MS;
 use crate::handover::slot_count_text;
+use crate::imports::Import;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
@@ -169,7 +170,7 @@ impl Cluster {
         if !self.serves(slot) {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
-        self.slots.recent_imports.insert(slot, (offer.from, now));
+        self.slots.recent_imports.insert(slot, Import::new(offer.from, now));
     }
 
     /// Whether a working master of another shard claims `slot`.

@@ -5,6 +5,7 @@ use std::fmt;
 use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
+use crate::imports::Import;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
@@ -286,7 +287,7 @@ impl Cluster {
         }
         if owner == self.my_master() && self.slots.importing.remove(&slot).is_some() {
             if let Some(giver) = giver {
-                self.slots.recent_imports.insert(slot, (giver, now));
+                self.slots.recent_imports.insert(slot, Import::new(giver, now));
                 self.note_offer(slot, giver, true, now);
                 // The source is told next. If this node forgot the slot then, each would redirect to the other for ever.
                 // Siblings settle that when they start.

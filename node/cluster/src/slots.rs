@@ -11,6 +11,7 @@ use std::ops::Range;
 use base::{NodeId, SLOT_COUNT, Slot};
 
 use crate::grants::Grant;
+use crate::imports::Import;
 use crate::node::{Flags, NodeIndex};
 use crate::nodes::Nodes;
 use crate::offers::Offer;
@@ -60,9 +61,8 @@ pub(crate) struct Slots {
     pub(crate) contact: Option<Range<u64>>,
     /// Slots this node imports that their sources stopped claiming, with the time it learned that.
     pub(crate) abandoned_imports: BTreeMap<Slot, u64>,
-    /// Slots that this node or its master imported and that some nodes may not know about yet, with the source and the
-    /// time.
-    pub(crate) recent_imports: BTreeMap<Slot, (NodeIndex, u64)>,
+    /// Slots that this node or its master imported and that some nodes may not know about yet.
+    pub(crate) recent_imports: BTreeMap<Slot, Import>,
     /// Slots that this node has handed over to a sibling, by its config epoch at that time.
     pub(crate) handed_over: BTreeMap<u64, SlotSet>,
     /// Slots that this node's master was about to claim.
@@ -193,6 +193,6 @@ impl Slots {
         self.collectors.retain(|_, collector| *collector != node);
         self.importing.retain(|_, from| *from != node);
         self.offers.retain(|_, offer| offer.from != node);
-        self.recent_imports.retain(|_, (from, _)| *from != node);
+        self.recent_imports.retain(|_, import| import.from != node);
     }
 }

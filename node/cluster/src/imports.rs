@@ -1,0 +1,81 @@
+//! Slots that this node has just imported, and defends against a late claim of the source (see `grants`).
+
+use base::Slot;
+use base::probe::{self, Mark};
+
+use crate::node::NodeIndex;
+use crate::siblings::SiblingMessage;
+use crate::slot_set::{slots_of, without};
+use crate::state::Cluster;
+use crate::wire::Header;
+
+/// A slot of which some nodes may not know yet that it is here.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Import {
+    pub(crate) from: NodeIndex,
+    /// When it was imported, or last claimed by the shard of the source.
+    pub(crate) since: u64,
+}
+
+impl Import {
+    pub(crate) fn new(from: NodeIndex, since: u64) -> Import {
+        Import { from, since }
+    }
+}
+
+impl Cluster {
+    /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch
+    /// for another reason before it learned that. The keys are on this node, so this node takes a newer epoch.
+    pub(crate) fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
+        let import = self.slots.recent_imports.get(&slot);
+        import.is_some_and(|import| self.same_shard(claimer, import.from))
+            && !self.same_shard(claimer, self.me)
+    }
+
+    /// Any packet counts as contact, but one that still claims an imported slot does not show that its sender knows better.
+    pub(crate) fn prolong_contested_imports(&mut self, sender: NodeIndex, header: &Header, now: u64) {
+        if self.slots.recent_imports.is_empty() || header.master.is_some() {
+            return;
+        }
+        for slot in slots_of(&without(header.slots, &self.claims_of(sender))) {
+            if self.serves(slot) && self.is_unaware_of_import(sender, slot) {
+                self.slots.recent_imports.entry(slot).and_modify(|import| import.since = now);
+            }
+        }
+    }
+
+    /// Removes the entries of `recent_imports` that all nodes know about by now. After that, a claim with a greater
+    /// epoch is accepted as usual.
+    pub(crate) fn expire_recent_imports(&mut self) {
+        if !self.slots.recent_imports.is_empty()
+            && let Some(heard) = self.oldest_contact()
+        {
+            // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
+            // but that its successor is likely to have passed.
+            let is_unheard = |import: &Import| import.since < heard && self.nodes[import.from].is_failed();
+            if self.slots.recent_imports.values().any(is_unheard)
+                && self.myself().is_master()
+                && !self.may_be_replaced()
+                && self.bump_epoch()
+            {
+                probe::mark(Mark::ImportOutbidsUnheardSource);
+                self.broadcast_pong(self.clock);
+            }
+            let before = self.slots.recent_imports.len();
+            // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
+            let mut to_ask = Vec::new();
+            self.slots.recent_imports.retain(|_, Import { from: giver, since, .. }| {
+                let source = &self.nodes[*giver];
+                let may_claim = source.sibling && !source.is_failed() && source.offset_received <= *since;
+                if may_claim && *since < heard && !to_ask.contains(giver) {
+                    to_ask.push(*giver);
+                }
+                may_claim || *since >= heard
+            });
+            to_ask.into_iter().for_each(|giver| self.send_to_sibling(giver, SiblingMessage::Ping));
+            if self.slots.recent_imports.len() < before {
+                self.save_later(false);
+            }
+        }
+    }
+}
