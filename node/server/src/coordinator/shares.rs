@@ -105,12 +105,8 @@ fn take_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync)) -> Ending {
 }
 
 /// Ties together what the cores of the transaction have logged, after calling `end` on each unless its commands have ended
-/// already. If it `serves_blocked`, returns a core that has stopped at a client who waits on several.
-pub(super) fn seal_shares(
-    core: &mut Core,
-    end: &(dyn Fn(&mut Core) + Sync),
-    serves_blocked: bool,
-) -> Option<u16> {
+/// already. If it `serves_blocked`, returns the cores that have stopped at a client who waits on several.
+pub(super) fn seal_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync), serves_blocked: bool) -> Cores {
     let (own, cores) = (core.env.index(), core.cores_of_transaction());
     let Ending { shares, awaited, reply_to } =
         core.coordinator.ending.take().unwrap_or_else(|| take_shares(core, end));
@@ -150,5 +146,5 @@ pub(super) fn seal_shares(
     });
     let step = core.coordinator.has_lock().then_some(core.coordinator.step);
     core.propagation.set_step(step);
-    due.iter().position(|is_due| *is_due).map(|at| cores[at])
+    cores.into_iter().zip(due).filter_map(|(core, is_due)| is_due.then_some(core)).collect()
 }
