@@ -1,7 +1,7 @@
 //! What a command does on the ingress, the port on which the cores of a process act as one server.
 
 use crate::args::Args;
-use crate::table::{BLOCKING, Command, Group, SORT_STORE, WRITE};
+use crate::table::{BLOCKING, Command, DENYOOM, Group, SORT_STORE, WRITE};
 
 /// How a command runs on the ingress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -173,13 +173,17 @@ impl Command {
         matches!(self.cross_core, CrossCore::Script)
     }
 
-    /// Whether it may write a key for which clients can block.
+    /// Whether it may give a key something for which clients block.
     #[inline]
     pub fn may_fill(&self) -> bool {
-        self.is_script()
-            || self.has(WRITE)
-                && (matches!(self.group, Group::List | Group::SortedSet | Group::Geo | Group::Stream)
-                    || self.group == Group::Generic && !matches!(self.cross_core, CrossCore::Split(_)))
+        match self.group {
+            Group::List | Group::SortedSet | Group::Geo => self.has(DENYOOM),
+            Group::Stream => self.has(WRITE),
+            Group::Generic => {
+                self.has(DENYOOM) || self.cross_core == CrossCore::Lend(Lend::Move) || self.name == "move"
+            }
+            _ => self.is_script(),
+        }
     }
 
     /// Whether the command is about all keys of a database.

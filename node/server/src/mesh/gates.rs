@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use base::Slot;
 use cluster::SlotSet;
 use commands::Args;
+use commands::table::WRITE;
 use replication::Ticket;
 use runtime::{allocator, clock};
 use smallvec::SmallVec;
@@ -169,7 +170,8 @@ impl Entry {
         let is_awaited = |key: &[u8]| self.awaited.binary_search(&key_hash(key)).is_ok();
         let wakes = |(header, words): (Header, Words<'_>)| {
             let (command, mut wakes) = (header.command(), false);
-            if command.may_fill() {
+            // It could wake such a client, or take what has just woken it.
+            if command.has(WRITE) || command.is_script() {
                 let _ = command.each_key(&Args::new(&words), &mut |at| wakes |= is_awaited(words[at]));
             }
             wakes
