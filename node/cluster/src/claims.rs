@@ -81,10 +81,13 @@ impl Cluster {
         // matters only where its keys are. Other nodes would never learn the slots of a shard's second master.
         let row = &self.nodes[claimer];
         let is_replaced = !self.slots.not_claimed.is_empty() && row.is_ringmaster && self.has_successor(row);
+        // The doubts of a replica end with those of its master.
+        let master = &self.nodes[my_master];
+        let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;
         let is_outdated = |slot: Slot| {
             is_replaced
                 && self.slots.not_claimed.contains(slot)
-                && (self.is_in_doubt(slot) || self.is_arriving(slot))
+                && (has_doubts && self.is_in_doubt(slot) || self.is_arriving(slot))
                 && self.slots.owner(slot) != Some(claimer)
                 || self.precedes_request(slot, claimer, epoch)
         };
@@ -101,8 +104,7 @@ impl Cluster {
         if may_be_successor && taken.is_unasked {
             self.leave_granted_slots();
         }
-        // The new epoch of a master that has been replaced would take all slots from its successor.
-        if taken.contested && !self.may_be_replaced() {
+        if taken.contested && self.may_defend_imports() {
             self.bump_epoch();
             self.broadcast_pong(self.clock);
         }
@@ -352,20 +354,23 @@ impl Cluster {
         self.config.allow_replica_migration
             && self.slots.importing.is_empty()
             && self.slots_left_in_doubt().is_empty()
+            && !self.nodes[self.my_master()].has_doubts
             && !self.nodes[taker].sibling
     }
 
-    /// The first slot that `sender` claims although another node owns it with a newer epoch, and that owner.
+    /// A slot that `sender` claims although another node owns it with a newer epoch, and that owner. Its own successor comes
+    /// first: until `sender` knows of that, it may refuse the claims of the others (see `imports`).
     pub(crate) fn outdated_claim(&self, sender: NodeIndex, header: &Header) -> Option<(Slot, NodeIndex)> {
-        slots_of(header.slots).find_map(|slot| {
+        let outdated = slots_of(header.slots).filter_map(|slot| {
             let owner = self.slots.owner(slot).filter(|owner| *owner != sender)?;
             let newer =
                 self.nodes[owner].config_epoch > header.config_epoch && !self.wins_by_set(sender, owner);
             (newer && !self.slots.not_claimed.contains(slot)).then_some((slot, owner))
-        })
+        });
+        outdated.min_by_key(|(_, owner)| !self.same_shard(*owner, sender))
     }
 
-    /// If a claim of `sender` is outdated, sends it an UPDATE about the new owner of the first such slot.
+    /// If a claim of `sender` is outdated, sends it an UPDATE about the new owner.
     pub(crate) fn correct_stale_claims(&mut self, sender: NodeIndex, header: &Header) {
         // Within its shard, a sibling speaks for itself: only its own packet shows whether its successor must outbid it.
         let speaks_for = |owner: NodeIndex| !(self.nodes[owner].sibling && self.same_shard(owner, sender));

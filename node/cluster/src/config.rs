@@ -103,6 +103,8 @@ pub struct Config {
     pub writes_across_cores: bool,
     /// Whether this node restarts from an append-only file, instead of letting a replica with newer data take over.
     pub has_aof: bool,
+    /// Whether it has neither that nor save points.
+    pub starts_empty: bool,
     /// Whether this node stands for a whole process, in `cluster-layout replicated`.
     pub is_group: bool,
     /// Whether to warn of cores that fail together. In that layout, they are meant to.
@@ -153,6 +155,7 @@ impl Default for Config {
             synchronous: false,
             writes_across_cores: false,
             has_aof: false,
+            starts_empty: false,
             is_group: false,
             warns_of_placement: true,
             standard_elections: false,

@@ -54,13 +54,12 @@ impl Cluster {
     }
 
     /// A master can take an epoch just before it fails, unheard. If it returns with that, its successor takes a greater one.
-    pub(crate) fn outbid_predecessor(&mut self, sender: NodeIndex, header: &Header, now: u64) {
+    pub(crate) fn outbid_predecessor(&mut self, sender: NodeIndex, header: &Header) {
         let Some((_, elected)) = self.predecessor.filter(|(id, _)| *id == header.sender) else { return };
         let is_threat = header.master.is_none() && header.config_epoch >= self.myself().config_epoch;
         if !is_threat || self.config.is_group || self.may_be_replaced() {
             return;
         }
-        self.note_absence(now);
         // After an absence, any other node of the shard may have served the slots.
         let is_pair = || self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 2;
         let outbids = match header.config_epoch == elected {
@@ -87,6 +86,9 @@ impl Cluster {
     pub(crate) fn note_absence(&mut self, now: u64) {
         self.was_absent |= self.state() == State::Fail(DownReason::Minority)
             || now > self.next_tick.saturating_add(self.config.node_timeout);
+        if now > self.next_tick.saturating_add(self.config.node_timeout / 2) {
+            self.stalled_until = now;
+        }
     }
 
     /// Takes a new epoch when `sender` has the same epoch and a greater ID.

@@ -166,6 +166,10 @@ impl Cluster {
     /// Sets the shard of a node and of its replicas.
     pub(crate) fn set_shard(&mut self, node: NodeIndex, shard: NodeId) {
         if self.nodes[node].shard_id != shard {
+            // A former master keeps the slots that its successor has in doubt. Their keys stay in the old shard.
+            if self.nodes[node].is_replica() {
+                self.release_slots_of(node);
+            }
             self.nodes[node].shard_id = shard;
             self.save_news_of(node);
         }

@@ -170,6 +170,7 @@ impl Cluster {
         grants
             .flat_map(|grant| grant.slots.iter())
             .filter(|slot| self.myself().slots.contains(*slot))
+            .chain(self.imports_to_doubt().iter())
             .collect()
     }
 
@@ -271,7 +272,9 @@ impl Cluster {
         self.save_later(true);
         self.take_slots(slots, from, now);
         if let Some(giver) = self.nodes.find(from) {
-            self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, Import::new(giver, now))));
+            let is_granted = epoch.is_some() && !self.nodes[giver].sibling;
+            let import = Import { is_granted, ..Import::new(giver, now) };
+            self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, import)));
         }
     }
 
@@ -296,7 +299,7 @@ impl Cluster {
 
     /// Whether `node` is, or follows, another master of this shard than this node does. An asynchronous failover can
     /// leave two, each with its own slots and keys.
-    fn is_second_master(&self, node: NodeIndex) -> bool {
+    pub(crate) fn is_second_master(&self, node: NodeIndex) -> bool {
         let mine = self.my_master();
         let is_apart = node != mine && self.nodes[node].master != Some(mine);
         is_apart && self.same_shard(node, self.me) && !self.has_in_sync_set()

@@ -1,13 +1,19 @@
 //! Slots that this node has just imported, and defends against a late claim of the source (see `grants`).
+//!
+//! The slots may have returned to the source since, by way of a successor of this node. Their defence would then bring back
+//! outdated keys. So a master that may have been replaced first waits for the news of that.
 
 use base::Slot;
 use base::probe::{self, Mark};
 
 use crate::node::NodeIndex;
 use crate::siblings::SiblingMessage;
-use crate::slot_set::{slots_of, without};
+use crate::slot_set::{SlotSet, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::Header;
+
+/// How long a master waits for that news after a stall, ms.
+const NEWS_MS: u64 = 1000;
 
 /// A slot of which some nodes may not know yet that it is here.
 #[derive(Debug, Clone, Copy)]
@@ -15,11 +21,13 @@ pub(crate) struct Import {
     pub(crate) from: NodeIndex,
     /// When it was imported, or last claimed by the shard of the source.
     pub(crate) since: u64,
+    /// The source itself claims it again only after its grant has lapsed, or by a later migration.
+    pub(crate) is_granted: bool,
 }
 
 impl Import {
     pub(crate) fn new(from: NodeIndex, since: u64) -> Import {
-        Import { from, since }
+        Import { from, since, is_granted: false }
     }
 }
 
@@ -27,9 +35,36 @@ impl Cluster {
     /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch
     /// for another reason before it learned that. The keys are on this node, so this node takes a newer epoch.
     pub(crate) fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
-        let import = self.slots.recent_imports.get(&slot);
+        let import = self
+            .slots
+            .recent_imports
+            .get(&slot)
+            .filter(|import| !import.is_granted || import.from != claimer);
         import.is_some_and(|import| self.same_shard(claimer, import.from))
             && !self.same_shard(claimer, self.me)
+    }
+
+    /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
+    pub(crate) fn may_defend_imports(&self) -> bool {
+        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || !self.has_replicas())
+    }
+
+    /// The imports that `nodes.conf` has. It cannot say which are granted, and those need a defence only against a replica for
+    /// which the migration has not waited.
+    pub(crate) fn imports_to_remember(&self) -> impl Iterator<Item = (Slot, NodeIndex)> {
+        let imports = self.slots.recent_imports.iter().filter(|(_, import)| !import.is_granted);
+        imports.map(|(slot, import)| (*slot, import.from))
+    }
+
+    /// The imports that this master must not claim after a restart, because it will have no keys. Its successor leaves them to a
+    /// source that has not heard the claim, and Redis and Valkey do not outbid that claim when they resume their writes.
+    pub(crate) fn imports_to_doubt(&self) -> SlotSet {
+        let imports = self.imports_to_remember().filter(|_| self.config.starts_empty && self.has_replicas());
+        let imports =
+            imports.filter(|(slot, from)| self.serves(*slot) && !self.nodes[*from].may_be_ringmaster());
+        let slots: SlotSet = imports.map(|(slot, _)| slot).collect();
+        // No replica takes over from a master without slots.
+        if slots.len() < self.myself().slots.len() { slots } else { SlotSet::default() }
     }
 
     /// Any packet counts as contact, but one that still claims an imported slot does not show that its sender knows better.
@@ -55,7 +90,7 @@ impl Cluster {
             let is_unheard = |import: &Import| import.since < heard && self.nodes[import.from].is_failed();
             if self.slots.recent_imports.values().any(is_unheard)
                 && self.myself().is_master()
-                && !self.may_be_replaced()
+                && self.may_defend_imports()
                 && self.bump_epoch()
             {
                 probe::mark(Mark::ImportOutbidsUnheardSource);

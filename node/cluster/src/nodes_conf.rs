@@ -152,7 +152,7 @@ impl Cluster {
         for (name, slots) in sets.into_iter().filter(|(_, slots)| !slots.is_empty()) {
             let _ = write!(text, " {name} {}", slot_list(slots));
         }
-        let imports = self.slots.recent_imports.iter().map(|(slot, import)| (*slot, import.from));
+        let imports = self.imports_to_remember();
         let offers = if self.stores_offers() { self.offered_slots() } else { BTreeMap::new() };
         for (name, groups) in [("recentImport", self.by_source(imports)), ("offeredSlots", offers)] {
             for (source, slots) in groups {

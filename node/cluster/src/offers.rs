@@ -101,10 +101,19 @@ impl Cluster {
     }
 
     /// Called at a promotion: takes the offered slots that need no further proof.
-    pub(crate) fn take_final_offers(&mut self, now: u64) {
+    pub(crate) fn take_final_offers(&mut self, old_master: NodeIndex, now: u64) {
         for (slot, offer) in self.slots.offers.clone() {
             let is_party = |owner| self.same_shard(owner, self.me) || self.same_shard(owner, offer.from);
-            if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
+            // The old master has deleted the keys that it has lost to an earlier successor, and so has this node.
+            let has_won = |owner: NodeIndex| {
+                let node = &self.nodes[owner];
+                self.is_second_master(owner)
+                    && node.is_master()
+                    && node.config_epoch > self.nodes[old_master].config_epoch
+            };
+            if self.slots.owner(slot).is_some_and(has_won) {
+                self.slots.offers.remove(&slot);
+            } else if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
                 self.take_offer(slot, now);
             }
         }

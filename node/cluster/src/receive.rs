@@ -51,7 +51,8 @@ impl Cluster {
                 self.prolong_contested_imports(sender, &header, now);
             }
             self.update_sender(sender, via, &header, now);
-            self.outbid_predecessor(sender, &header, now);
+            self.note_absence(now);
+            self.outbid_predecessor(sender, &header);
         }
         if let (Body::AuthRequest | Body::MfStart, Some(sender)) = (&body, sender)
             && header.master.is_some()

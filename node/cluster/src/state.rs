@@ -117,6 +117,8 @@ pub struct Cluster {
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
     pub(crate) was_absent: bool,
+    /// When it last went on after a stall in which it may have been replaced.
+    pub(crate) stalled_until: u64,
     /// When this node last had the data of its master before the present link; 0 if never. It has then made way, in a manual
     /// failover or for its predecessor, or followed that master at another address.
     pub(crate) had_data_at: u64,
@@ -203,6 +205,7 @@ impl Cluster {
             leaving: None,
             predecessor: None,
             was_absent: true,
+            stalled_until: 0,
             had_data_at: 0,
             has_live_data: false,
             loaded_position: Position::default(),

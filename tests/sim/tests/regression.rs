@@ -106,6 +106,14 @@ fn a_master_leaves_the_grants_of_a_second_master_alone() {
     }
 }
 
+/// With `--small`. A replica kept a slot in doubt for ever, which its master had left to the second master of another shard.
+#[test]
+fn the_doubts_of_a_replica_end_with_those_of_its_master() {
+    for (seed, masters, replicas) in [(9_000_089, 3, 2), (9_001_000, 3, 1)] {
+        check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
+    }
+}
+
 /// With `--small`. A replica joined a master that had stopped claiming granted slots, was promoted, and left them unowned.
 #[test]
 fn a_new_replica_inherits_the_open_grants_of_its_master() {

@@ -134,6 +134,7 @@ pub fn cluster_config(config: &Config, core: usize, location: &CoreLocation) -> 
         warns_of_placement: !config.is_replicated(),
         writes_across_cores: config.ringmaster.synchronous_replication_cross_slot,
         has_aof: config.persistence.appendonly,
+        starts_empty: !config.persistence.appendonly && config.persistence.save.is_empty(),
         standard_elections: false,
         least_batch_ms: 0,
     }

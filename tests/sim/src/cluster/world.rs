@@ -366,7 +366,10 @@ impl World {
             }
             Effect::ResumeClients => self.nodes[i].paused_until = 0,
             Effect::Log { text, .. } => self.trace(|_| format!("node {i}: {text}")),
-            Effect::DeleteKeys(slots) if self.options.moves => self.moves.delete(i, &slots),
+            Effect::DeleteKeys(slots) if self.options.moves => {
+                self.trace(|_| format!("node {i} deletes the keys of {slots:?}"));
+                self.moves.delete(i, &slots);
+            }
             Effect::ReportKeys { to, slot } => {
                 let has_keys = self.moves.count(i, slot) > 0;
                 self.with(i, |brain, now| brain.report_keys(to, slot, has_keys, now));

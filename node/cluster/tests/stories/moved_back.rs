@@ -1,0 +1,100 @@
+//! The target of a move is replaced, and returns when the source has the slot again. Its keys are outdated by then.
+
+use base::Slot;
+use cluster::{Cluster, Config, Stored};
+
+use crate::kit::{Net, config};
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+use crate::moves_and_failovers::TARGET_REPLICA;
+
+const TARGET: usize = 2;
+
+/// Moves slots as two Ringmaster nodes do, which tell each other their epochs.
+fn migrate(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
+    let (giver, taker, epoch) = (net.id(from), net.id(to), net.nodes[from].myself().config_epoch);
+    net.with(from, |node, now| _ = node.grant_slots(slots, taker, now));
+    net.with(to, |node, now| node.take_granted_slots(slots, giver, Some(epoch), now));
+    net.with(from, |node, now| node.end_grant(slots, now));
+}
+
+/// The target stops right after `first_move`. Its successor gives the slot back, and all its others if it `leaves`.
+fn moved_back(first_move: fn(&mut Net, &[Slot], usize, usize), leaves: bool) -> (Net, Slot) {
+    let mut net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    first_move(&mut net, &[slot], 0, TARGET);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    net.dead.insert(TARGET);
+    net.silent.insert(TARGET);
+    net.advance(6000);
+    assert!(net.nodes[TARGET_REPLICA].serves(slot));
+    let slots = net.nodes[TARGET_REPLICA].myself().slots.iter().filter(|other| leaves || *other == slot);
+    let slots = Vec::from_iter(slots);
+    migrate(&mut net, &slots, TARGET_REPLICA, 0);
+    net.advance(3000);
+    net.seen.clear();
+    (net, slot)
+}
+
+fn assert_source_keeps(mut net: Net, slot: Slot) {
+    net.silent.clear();
+    net.advance(15_000);
+    assert!(net.nodes[0].serves(slot) && !net.nodes[TARGET].serves(slot) && !has_deleted(&net, 0, slot));
+}
+
+#[test]
+fn other_nodes_tell_it_of_a_successor_that_is_down() {
+    let (mut net, slot) = moved_back(grant_and_take, false);
+    net.kill(TARGET_REPLICA);
+    net.kill(TARGET);
+    net.restart(TARGET);
+    assert_source_keeps(net, slot);
+}
+
+#[test]
+fn after_a_stall_it_waits_for_news() {
+    let (mut net, slot) = moved_back(grant_and_take, false);
+    net.dead.clear();
+    // The first thing that it reads is a heartbeat of the source.
+    let heartbeat = net.last_sent[&0].clone();
+    net.with(TARGET, |node, now| {
+        let link = node.link_accepted("127.0.0.1", "127.0.0.1", now).unwrap();
+        node.handle_data(link, &heartbeat, now);
+    });
+    assert_source_keeps(net, slot);
+}
+
+#[test]
+fn it_does_not_contest_a_source_that_has_granted_the_slot() {
+    for restarts in [false, true] {
+        let (mut net, slot) = moved_back(migrate, true);
+        if restarts {
+            net.kill(TARGET);
+            net.restart(TARGET);
+        }
+        net.dead.clear();
+        assert_source_keeps(net, slot);
+    }
+}
+
+#[test]
+fn without_its_keys_it_leaves_the_slot_to_a_source_of_another_kind() {
+    let mut net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    let configs = [
+        (0, Config { standard_elections: true, ..config(0) }),
+        (TARGET, Config { starts_empty: true, ..config(TARGET) }),
+    ];
+    configs.into_iter().for_each(|(node, config)| net.with(node, |node, now| node.set_config(config, now)));
+    net.advance(3000);
+    net.silent.insert(TARGET);
+    grant_and_take(&mut net, &[slot], 0, TARGET);
+    net.kill(TARGET);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    net.silent.clear();
+    net.advance(15_000);
+    net.restart_with(&[(TARGET, Stored::Nothing)]);
+    net.advance(15_000);
+    assert!(
+        is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot) && net.nodes.iter().all(Cluster::is_ok)
+    );
+}
