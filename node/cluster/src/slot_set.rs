@@ -67,6 +67,13 @@ impl FromIterator<Slot> for SlotSet {
 }
 
 impl SlotSet {
+    /// The slots that are in either set.
+    pub fn union(&self, other: &SlotSet) -> SlotSet {
+        let (mut bits, others) = (self.bits(), other.bits());
+        bits.iter_mut().zip(others).for_each(|(byte, other)| *byte |= other);
+        SlotSet::from_bits(&bits)
+    }
+
     /// Creates a set from its wire format.
     pub fn from_bits(bits: &SlotBits) -> SlotSet {
         SlotSet::from_words(&words_of(bits).collect::<Vec<_>>(), 0)

@@ -9,13 +9,14 @@ use bytes::Bytes;
 use cluster::Cluster;
 use commands::Args;
 use commands::Block;
-use commands::table::{CommandRef, Group};
+use commands::table::{CommandRef, CrossCore, Group, Lend};
 use resp::Proto;
-use store::hash::{Seeded, key_hash};
+use store::hash::Seeded;
 use store::types::Stream;
 use store::{EntryRef, Type};
 
 use crate::blocking::WaitClaim;
+use crate::blocking::awaited::{self, Awaited};
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::coordinator::{CoreSet, Cores, distinct};
@@ -81,9 +82,7 @@ pub struct BlockedClients {
     claimers: BTreeSet<SessionId>,
     /// The number of waits that have keys in each slot.
     slots: BTreeMap<Slot, usize>,
-    /// The same by the hashes of keys for the waits that only a coordinator can serve, and how often these have changed.
-    awaited: BTreeMap<u64, usize>,
-    awaited_version: usize,
+    awaited: Awaited,
     /// Cross-core waits that a pause, a migration or a script kept from running again, with their order.
     postponed: BTreeMap<SessionId, usize>,
     /// The time of the last serial number.
@@ -253,13 +252,6 @@ impl Blocked {
         keys.map(|key| key_slot(key)).chain((!self.is_cross_core()).then_some(self.slot))
     }
 
-    /// The hashes of its keys, if a write may take a coordinator to serve it. That can happen to a pop too, but these are too
-    /// common.
-    fn awaited_keys(&self) -> impl Iterator<Item = u64> {
-        let is_searched_pop = self.claim.is_some() && !self.is_xreadgroup();
-        self.keys.iter().filter(move |_| self.is_cross_core() && !is_searched_pop).map(|key| key_hash(key))
-    }
-
     /// Whether it is the copy of a wait on another core.
     pub fn is_copy(&self) -> bool {
         self.scope == Scope::Copy
@@ -274,23 +266,6 @@ impl Blocked {
     pub fn is_xreadgroup(&self) -> bool {
         self.command.name == "xreadgroup"
     }
-}
-
-/// Changes the counts of `items`. Returns how many of them have come or gone.
-fn count<T: Copy + Ord>(
-    counts: &mut BTreeMap<T, usize>,
-    items: impl Iterator<Item = T>,
-    change: isize,
-) -> usize {
-    let before = counts.len();
-    for item in items {
-        let count = counts.entry(item).or_default();
-        *count = count.saturating_add_signed(change);
-        if *count == 0 {
-            counts.remove(&item);
-        }
-    }
-    before.abs_diff(counts.len())
 }
 
 impl BlockedClients {
@@ -409,8 +384,7 @@ impl BlockedClients {
         blocked.keys.iter().for_each(|key| self.queues.add(key, &want, blocked.serial, session));
         self.deadlines.extend(blocked.deadline_ms.map(|deadline| (deadline, session)));
         self.claimers.extend(blocked.claims().then_some(session));
-        count(&mut self.slots, blocked.slots(), 1);
-        self.awaited_version += count(&mut self.awaited, blocked.awaited_keys(), 1);
+        self.count(&blocked, 1);
         self.sessions.insert(session, blocked);
     }
 
@@ -429,9 +403,19 @@ impl BlockedClients {
             self.deadlines.remove(&(deadline, session));
         }
         self.claimers.remove(&session);
-        count(&mut self.slots, blocked.slots(), -1);
-        self.awaited_version += count(&mut self.awaited, blocked.awaited_keys(), -1);
+        self.count(&blocked, -1);
         Some(blocked)
+    }
+
+    fn count(&mut self, wait: &Blocked, change: isize) {
+        wait.slots().for_each(|slot| _ = awaited::count(&mut self.slots, slot, change));
+        // A pop can need a coordinator too, but these are too common.
+        let is_searched_pop = wait.claim.is_some() && !wait.is_xreadgroup();
+        if wait.is_cross_core() && !is_searched_pop {
+            self.awaited.direct.count(&wait.keys, change);
+        } else if wait.command.cross_core == CrossCore::Lend(Lend::Move) {
+            self.awaited.sources.count(&wait.keys, change);
+        }
     }
 
     /// The blocked command of a client.
@@ -479,10 +463,9 @@ impl BlockedClients {
         owners.chain([Some(session.core), Some(self.core)]).collect()
     }
 
-    /// The hashes of the keys with clients whom only a coordinator can serve, and a number that changes with them.
     #[inline]
-    pub fn awaited_keys(&self) -> (impl Iterator<Item = u64>, usize) {
-        (self.awaited.keys().copied(), self.awaited_version)
+    pub fn awaited(&self) -> &Awaited {
+        &self.awaited
     }
 
     /// Takes the client of [`BlockedClients::next_due`].

@@ -17,14 +17,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::Slot;
+use base::{Slot, untagged_slot};
 use cluster::SlotSet;
 use commands::Args;
 use commands::table::WRITE;
 use replication::Ticket;
 use runtime::{allocator, clock};
 use smallvec::SmallVec;
-use store::hash::key_hash;
 
 use crate::mesh::frame::{Header, Words, each_frame};
 use crate::mesh::joint_answer::JointAnswer;
@@ -60,7 +59,7 @@ pub struct Promise {
 pub enum Refusal {
     /// A coordinator holds one of their cores.
     Held,
-    /// A core does not admit them, or lacks a slot.
+    /// A core does not admit them, lacks a slot, or has a blocked client that must come first.
     Closed,
 }
 
@@ -114,7 +113,7 @@ impl Piece {
 pub struct SlotUse {
     pub core: u16,
     pub slot: Slot,
-    /// It may write a key for which clients can block.
+    /// It may give a key something for which clients block.
     pub may_fill: bool,
     /// For a function: the digest of the libraries in which it is confined.
     pub libraries: Option<u32>,
@@ -149,8 +148,8 @@ impl Pieces {
 struct Entry {
     promise: Promise,
     slots: SlotSet,
-    /// The hashes of the keys with blocked clients whom only a coordinator can serve. Later pieces would come before it.
-    awaited: Vec<u64>,
+    /// The keys of `blocking::awaited`. Later pieces would run before the coordinator that serves their clients.
+    awaited: SlotSet,
     /// The slot of a script that is running, and may be suspended before a transaction could run there.
     reserved: Option<Slot>,
     is_held: bool,
@@ -167,17 +166,19 @@ impl Entry {
     }
 
     fn admits(&self, piece: &Piece) -> bool {
-        let is_awaited = |key: &[u8]| self.awaited.binary_search(&key_hash(key)).is_ok();
-        let wakes = |(header, words): (Header, Words<'_>)| {
-            let (command, mut wakes) = (header.command(), false);
-            // It could wake such a client, or take what has just woken it.
+        let is_awaited = |key: &[u8]| self.awaited.contains(untagged_slot(key));
+        let writes_awaited = |(header, words): (Header, Words<'_>)| {
+            let (command, mut found) = (header.command(), false);
+            // It could wake a client, or take what has just woken it.
             if command.has(WRITE) || command.is_script() {
-                let _ = command.each_key(&Args::new(&words), &mut |at| wakes |= is_awaited(words[at]));
+                let _ = command.each_key(&Args::new(&words), &mut |at| found |= is_awaited(words[at]));
             }
-            wakes
+            found
         };
         self.promise.admits >= piece.needs
-            && (self.awaited.is_empty() || piece.is_posted() || !each_frame(&piece.frames).any(wakes))
+            && (self.awaited.is_empty()
+                || piece.is_posted()
+                || !each_frame(&piece.frames).any(writes_awaited))
     }
 }
 
@@ -413,10 +414,10 @@ impl Gates {
         self.all[usize::from(self.own)].finished.store(self.begun, SeqCst);
     }
 
-    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited keys in ascending
-    /// order. Returns whether that is a change.
+    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited keys.
+    /// Returns whether that is a change.
     #[inline]
-    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, Vec<u64>)) -> bool {
+    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, SlotSet)) -> bool {
         let is_open = promise.admits != Admits::Messages && !self.is_closed;
         let promise = if is_open { promise } else { Promise::default() };
         if mem::replace(&mut self.shown, promise) == promise {
@@ -478,7 +479,7 @@ mod tests {
 
     fn show(gates: &mut Gates, admits: Admits) {
         let slots = Slot::new(gates.own).into_iter().collect();
-        gates.show(Promise { admits, has_aof: true, ..Promise::default() }, || (slots, Vec::new()));
+        gates.show(Promise { admits, has_aof: true, ..Promise::default() }, || (slots, SlotSet::default()));
     }
 
     fn open_gates(cores: usize) -> Vec<Gates> {

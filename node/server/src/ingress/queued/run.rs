@@ -63,16 +63,15 @@ impl Core {
         if admits == Admits::Messages {
             return mesh.gates_mut().show(Promise::default(), Default::default);
         }
-        let ((busy, busy_count), (awaited, awaited_version)) =
-            (migration.busy_slots(), blocked.awaited_keys());
+        let ((busy, busy_count), awaited) = (migration.busy_slots(), blocked.awaited());
         // A core closes its gate before it loses a slot or begins to move one, so the same numbers mean the same slots.
         let version =
-            [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited_version];
+            [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited.version()];
         let (has_aof, libraries) = (env.config().persistence.appendonly, scripting.libraries_digest());
         mesh.gates_mut().show(Promise { admits, has_aof, libraries, version }, || {
             let mut slots = cluster.shard_slots().clone();
             busy.chain(cluster.open_slots()).for_each(|slot| _ = slots.remove(slot));
-            (slots, awaited.collect())
+            (slots, awaited.keys())
         })
     }
 
