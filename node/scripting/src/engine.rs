@@ -156,6 +156,11 @@ impl Engine {
         lua.with(|stack| self.scripts.load(stack, body, keep))
     }
 
+    /// Makes a script that is about to run the last to be evicted.
+    pub fn keep_script(&mut self, script: &Script) {
+        self.scripts.mark_run(script);
+    }
+
     /// Deletes all scripts. Panics if one is running.
     pub fn flush_scripts(&mut self) {
         assert!(!self.is_running(), "a running script is not forgotten");

@@ -225,6 +225,15 @@ fn the_first_eval_of_a_script_in_a_transaction_is_not_serialized() {
 }
 
 #[test]
+fn a_new_eval_does_not_evict_an_earlier_script_of_its_transaction() {
+    let server = Server::start(2, &[]);
+    let mut client = server.client();
+    let sha = client.call(&["EVAL", "return redis.sha1hex('return 0')", "0"]).text();
+    (0..500).for_each(|number| expect(&mut client, &format!("EVAL \"return {number}\" 0"), ":"));
+    expect(&mut client, &format!("MULTI;EVALSHA {sha} 0;EVAL \"return 500\" 0;EXEC"), "*[:0, :500]");
+}
+
+#[test]
 fn transactions_are_whole_beside_scripts_pauses_and_slot_moves() {
     let server = Server::start(4, &[]);
     let (is_over, all) = (AtomicBool::new(false), KEYS.join(" "));

@@ -120,17 +120,19 @@ pub fn review_path(
     if is_new { path_of(core, client, command, args, keys) } else { path }
 }
 
-/// Compiles the EVALs of a transaction that is about to run, as far as its earlier commands cannot notice that.
+/// Compiles the EVALs of a transaction that is about to run, as long as its earlier commands find the same scripts.
 fn learn_scripts(core: &mut Core, client: &Client) {
     let transaction = client.transaction().filter(|one| one.is_queueing() && !one.has_errors());
     let queue = transaction.into_iter().flat_map(Transaction::queue);
-    for queued in queue.filter(|queued| queued.command.group == Group::Scripting) {
+    // Far fewer than the cache holds, so that none evicts another.
+    for queued in queue.filter(|queued| queued.command.group == Group::Scripting).take(100) {
         let words = queued.words();
         let (command, args) = (queued.command, &Args::new(&words));
         if !command.is_script() || core.scripting.lacks_script(command, args) {
             return;
         }
         core.scripting.learn(command, args);
+        core.scripting.keep(command, args);
     }
 }
 

@@ -90,6 +90,13 @@ impl Scripting {
             && text().is_some_and(|text| self.engine.load_script(&text, false).is_ok())
     }
 
+    /// Keeps the script of a call from being evicted by those that are learned next.
+    pub fn keep(&mut self, command: CommandRef, args: &Args<'_>) {
+        if let Some(Code::Script(script)) = self.known_code(command, args) {
+            self.engine.keep_script(&script);
+        }
+    }
+
     /// Whether a call is an EVALSHA of a script that this core does not have.
     pub fn lacks_script(&self, command: CommandRef, args: &Args<'_>) -> bool {
         has_sha(command) && !self.engine.is_running() && !self.has_all(&args[1..2])
