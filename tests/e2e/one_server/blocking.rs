@@ -28,6 +28,65 @@ fn clients_are_served_in_their_order_and_before_the_next_command() {
 }
 
 #[test]
+fn all_clients_of_a_list_are_served_before_those_of_the_list_that_they_fill() {
+    let server = Server::start(3, &[]);
+    for (from, to) in [("a", "b"), ("b", "a")] {
+        let (mut pusher, mut waiting) = (server.client(), [0, 1, 2].map(|core| server.client_on(core)));
+        let moves = format!("BLMOVE {from} {to} LEFT RIGHT 0");
+        for (at, line) in [&moves, &moves, &format!("BLPOP {from} {to} 0")].into_iter().enumerate() {
+            send(&mut waiting[at], line);
+            pusher.wait_for_blocked(at + 1);
+        }
+        expect(&mut pusher, &format!("RPUSH {from} 1 2"), ":2");
+        assert_eq!(next(&mut waiting[2]), format!("*[{to}, 1]"));
+        assert_eq!([next(&mut waiting[0]), next(&mut waiting[1])], ["1", "2"]);
+        expect(&mut pusher, "DEL a b", ":1");
+    }
+}
+
+#[test]
+fn lists_are_offered_in_the_order_in_which_they_were_filled() {
+    let server = Server::start(2, &[]);
+    for [first, second, third, last] in [["a", "b", "d", "c"], ["b", "a", "c", "d"]] {
+        let (mut pusher, mut waiting) = (server.client(), [0, 1, 0, 1].map(|core| server.client_on(core)));
+        let moves = [(first, second), (first, third), (second, last), (third, last)];
+        for (at, (from, to)) in moves.into_iter().enumerate() {
+            send(&mut waiting[at], &format!("BLMOVE {from} {to} LEFT RIGHT 0"));
+            pusher.wait_for_blocked(at + 1);
+        }
+        expect(&mut pusher, &format!("RPUSH {first} 1 2"), ":2");
+        assert_eq!(waiting.each_mut().map(next), ["1", "2", "1", "2"]);
+        expect(&mut pusher, &format!("LPOP {last} 2"), "*[1, 2]");
+    }
+}
+
+#[test]
+fn a_pipeline_waits_for_a_move_between_cores_that_a_move_within_a_slot_wakes() {
+    let server = Server::start(2, &[]);
+    let (mut pusher, mut waiting) = (server.client_on(0), [0, 0, 0].map(|core| server.client_on(core)));
+    let waits = ["BLMOVE {a}src {a}dst LEFT RIGHT 0", "BLMOVE {a}dst b LEFT RIGHT 0", "BLPOP {a}jobs 0"];
+    for (at, line) in waits.into_iter().enumerate() {
+        send(&mut waiting[at], line);
+        pusher.wait_for_blocked(at + 1);
+    }
+    send(&mut pusher, "RPUSH {a}src x;RPUSH {a}jobs y;LLEN {a}jobs;LLEN b");
+    assert_eq!([(); 4].map(|()| next(&mut pusher)), [":1", ":1", ":0", ":1"]);
+}
+
+#[test]
+fn a_queued_write_that_cannot_fill_its_earlier_key_does_not_delay_a_pop() {
+    let server = Server::start(3, &[]);
+    let (mut worker, mut pusher) = (server.client_on(1), server.client_on(1));
+    send(&mut worker, "BLPOP a b 0");
+    pusher.wait_for_blocked(1);
+    // The slow read keeps the commands for `a` queued.
+    expect(&mut pusher, "SETBIT {a}long 800000000 1", ":0");
+    let writes = "LPOP a;EXPIRE a 9;LTRIM a 0 9;LREM a 0 x;ZREM a x";
+    expect(&mut pusher, &format!("BITCOUNT {{a}}long;{writes};RPUSH b job;LLEN b"), ":0");
+    assert_eq!(next(&mut worker), "*[b, job]");
+}
+
+#[test]
 fn a_wait_that_has_ended_takes_nothing() {
     let server = Server::start(3, &[]);
     let (mut other, mut client) = (server.client(), server.client_on(1));

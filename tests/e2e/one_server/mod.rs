@@ -127,8 +127,11 @@ pub fn expect(client: &mut Client, lines: &str, wanted: &str) {
     assert!(replies.last().unwrap().starts_with(wanted), "{lines}: {replies:?}, and not {wanted}");
 }
 
+/// Sends them as arrays, as clients do. Inline commands would not travel in batches.
 pub fn send(client: &mut Client, lines: &str) {
-    client.send(format!("{}\r\n", lines.replace(';', "\r\n")).as_bytes());
+    let words = |line: &str| resp::split_line(line.as_bytes()).expect("quotes are closed");
+    let commands = lines.split([';', '\n']).map(words).filter(|words| !words.is_empty());
+    client.send(&Vec::from_iter(commands.flat_map(|words| kit::encode(&words))));
 }
 
 /// The next reply, without quotes.
