@@ -8,7 +8,7 @@ use crate::client::connection::{Client, Role};
 
 const STREAM_AND_KEYS: Error = Error::new("ERR Replica can't interact with the keyspace");
 
-/// The error if `client` must not run `command` because it receives messages.
+/// The error if `client` must not run `command` because it receives messages. A replica is disconnected instead.
 pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error> {
     if client.options.subscriber && client.proto() == Proto::Resp2 && !allowed_while_subscribed(command) {
         return Some(not_for_subscribers(command));

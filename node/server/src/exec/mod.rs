@@ -91,7 +91,7 @@ impl Core {
         if let Err(error) = outcome {
             if client.is_replica() {
                 runtime::log::warning!(
-                    "Replica {} generated a reply to a command, disconnecting it.",
+                    "Replica {} generated a reply to a command, disconnecting it: {error}",
                     client.peer()
                 );
                 return client.shut();
