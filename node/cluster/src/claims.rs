@@ -135,9 +135,7 @@ impl Cluster {
             None => true,
         };
         if owner == Some(self.me) && self.is_unaware_of_import(claimer, slot) {
-            // This packet does not show that all nodes know of the import.
-            let heard = self.nodes[claimer].data_received;
-            self.slots.recent_imports.entry(slot).and_modify(|import| import.since = heard.max(import.since));
+            self.prolong_import(slot, claimer);
             taken.contested |= wins;
             return;
         }
@@ -197,7 +195,10 @@ impl Cluster {
     /// Handles a slot that `claimer` does not claim: it may have given the slot up, or the slot may be migrating or
     /// importing.
     fn handle_missing_claim(&mut self, claimer: NodeIndex, epoch: u64, slot: Slot) {
-        if self.slots.owner(slot) == Some(claimer) && self.slots.not_claimed.insert(slot) {
+        if self.slots.owner(slot) == Some(claimer)
+            && !self.has_doubted_import_of(claimer, slot)
+            && self.slots.not_claimed.insert(slot)
+        {
             // A replica that was told of the grant has followed `claimer`, and has the keys.
             if claimer != self.my_master() && !self.is_granted(slot) {
                 self.slots.without_keys.insert(slot);

@@ -103,7 +103,7 @@ pub struct Config {
     pub writes_across_cores: bool,
     /// Whether this node restarts from an append-only file, instead of letting a replica with newer data take over.
     pub has_aof: bool,
-    /// Whether it has neither that nor save points.
+    /// Whether it has no append-only file and no save points.
     pub starts_empty: bool,
     /// Whether this node stands for a whole process, in `cluster-layout replicated`.
     pub is_group: bool,

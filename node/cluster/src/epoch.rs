@@ -82,7 +82,7 @@ impl Cluster {
         header.state_fail && !self.has_in_sync_set() && slots_of(header.slots).any(is_kept)
     }
 
-    /// Notes if this node is cut off, or was stopped for the node timeout.
+    /// Notes if this node is cut off, or was stopped for the node timeout. Half of that can suffice for a failover.
     pub(crate) fn note_absence(&mut self, now: u64) {
         self.was_absent |= self.state() == State::Fail(DownReason::Minority)
             || now > self.next_tick.saturating_add(self.config.node_timeout);

@@ -168,7 +168,7 @@ impl Cluster {
         if self.nodes[node].shard_id != shard {
             // A former master keeps the slots that its successor has in doubt. Their keys stay in the old shard.
             if self.nodes[node].is_replica() {
-                self.release_slots_of(node);
+                self.todo.update_state |= self.release_slots_of(node) > 0;
             }
             self.nodes[node].shard_id = shard;
             self.save_news_of(node);

@@ -5,7 +5,7 @@
 //! renew its claim to slots in which the target has already acknowledged writes. So:
 //!
 //! - The source stops claiming granted slots when it takes a new epoch, and yields them whatever that epoch is.
-//! - The target answers a newer claim of the source with a newer one of its own (`Slots::recent_imports`). The claim
+//! - The target answers a newer claim of the source with a newer one of its own (see `imports`). The claim
 //!   may be older than the grant, or come from a Valkey node, or from a replica that has replaced the source.
 //!
 //! A node that has had the slots before may still have a claim from that time on its way. So two Ringmaster nodes tell each
@@ -160,6 +160,7 @@ impl Cluster {
 
     /// The slots that this node still claims, but must not serve after a restart: the target may have taken them, and be
     /// down before it could say so. Siblings settle that when they start, unless a replica has taken over meanwhile.
+    /// Some [imports](Cluster::imports_to_doubt) count too.
     pub(crate) fn slots_to_doubt_after_restart(&self) -> SlotSet {
         let is_settled = |grant: &&Grant| {
             self.find_node(grant.to).is_some_and(|node| node.sibling && node.replicas.is_empty())
@@ -272,8 +273,10 @@ impl Cluster {
         self.save_later(true);
         self.take_slots(slots, from, now);
         if let Some(giver) = self.nodes.find(from) {
-            let is_granted = epoch.is_some() && !self.nodes[giver].sibling;
-            let import = Import { is_granted, ..Import::new(giver, now) };
+            // Redis and Valkey ignore a grant in their master's stream, and can report its slots with the source's next epoch.
+            let trusts_source =
+                epoch.is_some() && !self.nodes[giver].sibling && self.nodes().all(Node::may_be_ringmaster);
+            let import = Import { trusts_source, ..Import::new(giver, now) };
             self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, import)));
         }
     }

@@ -12,7 +12,7 @@ use crate::slot_set::{SlotSet, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::Header;
 
-/// How long a master waits for that news after a stall, ms.
+/// How long a master waits after a stall to hear whether it has been replaced, ms.
 const NEWS_MS: u64 = 1000;
 
 /// A slot of which some nodes may not know yet that it is here.
@@ -21,13 +21,13 @@ pub(crate) struct Import {
     pub(crate) from: NodeIndex,
     /// When it was imported, or last claimed by the shard of the source.
     pub(crate) since: u64,
-    /// The source itself claims it again only after its grant has lapsed, or by a later migration.
-    pub(crate) is_granted: bool,
+    /// Whether any later claim of the source itself is meant: its grant has lapsed, or the slot has moved back.
+    pub(crate) trusts_source: bool,
 }
 
 impl Import {
     pub(crate) fn new(from: NodeIndex, since: u64) -> Import {
-        Import { from, since, is_granted: false }
+        Import { from, since, trusts_source: false }
     }
 }
 
@@ -39,7 +39,7 @@ impl Cluster {
             .slots
             .recent_imports
             .get(&slot)
-            .filter(|import| !import.is_granted || import.from != claimer);
+            .filter(|import| !import.trusts_source || import.from != claimer);
         import.is_some_and(|import| self.same_shard(claimer, import.from))
             && !self.same_shard(claimer, self.me)
     }
@@ -49,15 +49,22 @@ impl Cluster {
         !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || !self.has_replicas())
     }
 
-    /// The imports that `nodes.conf` has. It cannot say which are granted, and those need a defence only against a replica for
-    /// which the migration has not waited.
+    /// Notes a claim of `claimer` that [is unaware](Cluster::is_unaware_of_import) of the import of `slot`.
+    pub(crate) fn prolong_import(&mut self, slot: Slot, claimer: NodeIndex) {
+        // If the defence must wait, the import lasts until the next heartbeat. Other packets could end it before.
+        let wait = if self.may_defend_imports() { 0 } else { self.config.node_timeout };
+        let since = self.nodes[claimer].data_received + wait;
+        self.slots.recent_imports.entry(slot).and_modify(|import| import.since = since.max(import.since));
+    }
+
+    /// The imports that `nodes.conf` has. Those that trust their source are left out, because the file cannot say so.
     pub(crate) fn imports_to_remember(&self) -> impl Iterator<Item = (Slot, NodeIndex)> {
-        let imports = self.slots.recent_imports.iter().filter(|(_, import)| !import.is_granted);
+        let imports = self.slots.recent_imports.iter().filter(|(_, import)| !import.trusts_source);
         imports.map(|(slot, import)| (*slot, import.from))
     }
 
-    /// The imports that this master must not claim after a restart, because it will have no keys. Its successor leaves them to a
-    /// source that has not heard the claim, and Redis and Valkey do not outbid that claim when they resume their writes.
+    /// The imports that this master claims after a restart only if it finds their keys. The source may have resumed its writes,
+    /// and Redis and Valkey do not outbid a claim that they have not heard.
     pub(crate) fn imports_to_doubt(&self) -> SlotSet {
         let imports = self.imports_to_remember().filter(|_| self.config.starts_empty && self.has_replicas());
         let imports =
@@ -65,6 +72,13 @@ impl Cluster {
         let slots: SlotSet = imports.map(|(slot, _)| slot).collect();
         // No replica takes over from a master without slots.
         if slots.len() < self.myself().slots.len() { slots } else { SlotSet::default() }
+    }
+
+    /// Whether `slot` is such an import of `owner`, and this node, its replica, has the keys.
+    pub(crate) fn has_doubted_import_of(&self, owner: NodeIndex, slot: Slot) -> bool {
+        self.myself().master == Some(owner)
+            && self.nodes[owner].has_doubts
+            && self.slots.offers.get(&slot).is_some_and(|offer| !self.nodes[offer.from].may_be_ringmaster())
     }
 
     /// Any packet counts as contact, but one that still claims an imported slot does not show that its sender knows better.
@@ -83,6 +97,7 @@ impl Cluster {
     /// epoch is accepted as usual.
     pub(crate) fn expire_recent_imports(&mut self) {
         if !self.slots.recent_imports.is_empty()
+            && self.may_defend_imports()
             && let Some(heard) = self.oldest_contact()
         {
             // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
@@ -90,7 +105,6 @@ impl Cluster {
             let is_unheard = |import: &Import| import.since < heard && self.nodes[import.from].is_failed();
             if self.slots.recent_imports.values().any(is_unheard)
                 && self.myself().is_master()
-                && self.may_defend_imports()
                 && self.bump_epoch()
             {
                 probe::mark(Mark::ImportOutbidsUnheardSource);

@@ -104,10 +104,11 @@ impl Cluster {
     pub(crate) fn take_final_offers(&mut self, old_master: NodeIndex, now: u64) {
         for (slot, offer) in self.slots.offers.clone() {
             let is_party = |owner| self.same_shard(owner, self.me) || self.same_shard(owner, offer.from);
-            // The old master has deleted the keys that it has lost to an earlier successor, and so has this node.
+            // An earlier successor has won the slot from the old master, whose keys of it are deleted or outdated.
             let has_won = |owner: NodeIndex| {
                 let node = &self.nodes[owner];
                 self.is_second_master(owner)
+                    && !self.same_shard(owner, offer.from)
                     && node.is_master()
                     && node.config_epoch > self.nodes[old_master].config_epoch
             };

@@ -32,7 +32,7 @@ impl Cluster {
             match self.owner(slot) {
                 Owner::Me => {}
                 _ if self.importing_from(slot).is_some() || self.is_offered(slot) => {}
-                Owner::None if self.is_in_doubt(slot) => {}
+                Owner::None if self.is_in_doubt(slot) && !self.slots.recent_imports.contains_key(&slot) => {}
                 Owner::None if !self.is_foreign(slot) => {
                     self.log_notice(format!(
                         "I have keys for unassigned slot {slot}. Taking responsibility for it."

@@ -13,6 +13,7 @@ mod failover;
 mod formation;
 mod in_sync;
 mod kit;
+mod mixed_moves;
 mod moved_back;
 mod moves;
 mod moves_and_failovers;

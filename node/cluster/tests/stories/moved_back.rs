@@ -1,16 +1,15 @@
 //! The target of a move is replaced, and returns when the source has the slot again. Its keys are outdated by then.
 
 use base::Slot;
-use cluster::{Cluster, Config, Stored};
 
-use crate::kit::{Net, config};
-use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+use crate::kit::Net;
+use crate::moves::{first_slot, grant_and_take, has_deleted};
 use crate::moves_and_failovers::TARGET_REPLICA;
 
 const TARGET: usize = 2;
 
 /// Moves slots as two Ringmaster nodes do, which tell each other their epochs.
-fn migrate(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
+pub fn migrate(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
     let (giver, taker, epoch) = (net.id(from), net.id(to), net.nodes[from].myself().config_epoch);
     net.with(from, |node, now| _ = node.grant_slots(slots, taker, now));
     net.with(to, |node, now| node.take_granted_slots(slots, giver, Some(epoch), now));
@@ -74,27 +73,4 @@ fn it_does_not_contest_a_source_that_has_granted_the_slot() {
         net.dead.clear();
         assert_source_keeps(net, slot);
     }
-}
-
-#[test]
-fn without_its_keys_it_leaves_the_slot_to_a_source_of_another_kind() {
-    let mut net = Net::cluster(5, 5);
-    let [slot] = first_slot(&net, 0);
-    let configs = [
-        (0, Config { standard_elections: true, ..config(0) }),
-        (TARGET, Config { starts_empty: true, ..config(TARGET) }),
-    ];
-    configs.into_iter().for_each(|(node, config)| net.with(node, |node, now| node.set_config(config, now)));
-    net.advance(3000);
-    net.silent.insert(TARGET);
-    grant_and_take(&mut net, &[slot], 0, TARGET);
-    net.kill(TARGET);
-    net.with(0, |node, now| node.end_grant(&[slot], now));
-    net.silent.clear();
-    net.advance(15_000);
-    net.restart_with(&[(TARGET, Stored::Nothing)]);
-    net.advance(15_000);
-    assert!(
-        is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot) && net.nodes.iter().all(Cluster::is_ok)
-    );
 }

@@ -1,0 +1,86 @@
+//! The end of a migration in a cluster with Redis or Valkey nodes.
+
+use base::Slot;
+use cluster::{Cluster, Config, MoveNote, Stored};
+
+use crate::kit::{Net, config};
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+use crate::moves_and_failovers::{TARGET_REPLICA, tell};
+
+const TARGET: usize = 2;
+
+/// Node 0 is such a node, and the target has no persistence.
+fn mixed() -> (Net, Slot) {
+    let mut net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    let configs = [
+        (0, Config { standard_elections: true, ..config(0) }),
+        (TARGET, Config { starts_empty: true, ..config(TARGET) }),
+    ];
+    configs.into_iter().for_each(|(node, config)| net.with(node, |node, now| node.set_config(config, now)));
+    net.advance(3000);
+    (net, slot)
+}
+
+/// All nodes but the source hear the claim.
+fn claimed() -> (Net, Slot) {
+    let (mut net, slot) = mixed();
+    let source = net.id(0);
+    tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
+    net.silent.insert(0);
+    grant_and_take(&mut net, &[slot], 0, TARGET);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    net.advance(200);
+    (net, slot)
+}
+
+#[test]
+fn a_target_without_its_keys_leaves_the_slot_to_the_source() {
+    let (mut net, slot) = mixed();
+    net.silent.insert(TARGET);
+    grant_and_take(&mut net, &[slot], 0, TARGET);
+    net.kill(TARGET);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    net.silent.clear();
+    net.advance(15_000);
+    net.restart_with(&[(TARGET, Stored::Nothing)]);
+    net.advance(15_000);
+    assert!(
+        is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot) && net.nodes.iter().all(Cluster::is_ok)
+    );
+}
+
+#[test]
+fn its_replica_keeps_a_slot_whose_claim_it_has_heard() {
+    let (mut net, slot) = claimed();
+    net.left_behind.insert(TARGET_REPLICA);
+    net.restart_with(&[(TARGET, Stored::Nothing)]);
+    net.advance(1000);
+    net.silent.clear();
+    net.advance(15_000);
+    assert!(is_served_by(&net, slot, TARGET_REPLICA));
+}
+
+#[test]
+fn a_target_that_finds_the_keys_keeps_the_slot() {
+    let (mut net, slot) = claimed();
+    net.kill(TARGET);
+    net.restart(TARGET);
+    net.with(TARGET, |node, now| node.reconcile_keys(&[slot].into_iter().collect(), now));
+    net.silent.clear();
+    net.advance(15_000);
+    assert!(is_served_by(&net, slot, TARGET) && !has_deleted(&net, TARGET, slot));
+}
+
+#[test]
+fn a_stall_only_delays_the_defence_against_a_source_that_was_not_heard() {
+    let (mut net, slot) = claimed();
+    net.command(0, "bumpepoch").unwrap();
+    net.kill(0);
+    net.dead.insert(TARGET);
+    net.advance(1500);
+    net.dead.remove(&TARGET);
+    net.advance(15_000);
+    assert!(net.nodes[TARGET].myself().config_epoch > net.nodes[0].myself().config_epoch);
+    assert!(net.nodes[TARGET].serves(slot));
+}
