@@ -61,6 +61,21 @@ fn lists_are_offered_in_the_order_in_which_they_were_filled() {
 }
 
 #[test]
+fn a_list_that_waits_for_its_turn_comes_before_one_that_is_filled_later() {
+    let server = Server::start(2, &[]);
+    for [first, second, third, last] in [["a", "d", "b", "c"], ["b", "c", "a", "d"]] {
+        let (mut pusher, mut waiting) = (server.client(), [0, 1, 0].map(|core| server.client_on(core)));
+        for (at, (from, to)) in [(first, third), (second, last), (third, last)].into_iter().enumerate() {
+            send(&mut waiting[at], &format!("BLMOVE {from} {to} LEFT RIGHT 0"));
+            pusher.wait_for_blocked(at + 1);
+        }
+        expect(&mut pusher, &format!("MULTI;RPUSH {first} x;RPUSH {second} y;EXEC"), "*[:1, :1]");
+        assert_eq!(waiting.each_mut().map(next), ["x", "y", "x"]);
+        expect(&mut pusher, &format!("LPOP {last} 2"), "*[y, x]");
+    }
+}
+
+#[test]
 fn a_pipeline_waits_for_a_move_between_cores_that_a_move_within_a_slot_wakes() {
     let server = Server::start(2, &[]);
     let (mut pusher, mut waiting) = (server.client_on(0), [0, 0, 0].map(|core| server.client_on(core)));

@@ -455,6 +455,11 @@ impl BlockedClients {
         self.due.front().cloned().or_else(|| self.queues.peek().map(|(session, key)| (session, Some(key))))
     }
 
+    /// Since when that client is due. `None` if it comes before the clients of all written keys.
+    pub fn due_since(&self) -> Option<Instant> {
+        self.queues.written_at().filter(|_| self.due.is_empty())
+    }
+
     /// The cores of that client and of its keys, and this one; `None` if this core cannot tell.
     pub fn cores_of_next(&mut self, cluster: &Cluster) -> Option<CoreSet> {
         let (session, _) = self.next_due()?;

@@ -9,7 +9,7 @@
 //! such commands, and runs them again as cross-core transactions.
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
-//! - `awaited`: the keys of such waits, as the gates show them.
+//! - `awaited`: the keys that queued requests must not write.
 //! - `claims`: how pops and XREADGROUP on several cores are served without such a transaction.
 //! - `serve`: blocks a command, and runs it again.
 //! - `unblock`: ends a wait and sends its reply.

@@ -4,6 +4,7 @@
 //! so a push costs the same however many workers wait for it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::time::Instant;
 
 use bytes::Bytes;
 use store::DbIndex;
@@ -34,10 +35,11 @@ struct Key {
 #[derive(Default)]
 pub(super) struct Queues {
     by_key: HashMap<Bytes, Key, Seeded>,
-    /// Keys that were written and have clients, oldest first.
-    ready: VecDeque<Bytes>,
+    /// Keys that were written and have clients, oldest first, with the time of the write.
+    ready: VecDeque<(Bytes, Instant)>,
     /// The key that is being offered.
     offered: Bytes,
+    written_at: Option<Instant>,
     /// For each of its queues that is not done: the serial number at which it goes on.
     places: BTreeSet<(u64, Want)>,
 }
@@ -66,14 +68,14 @@ impl Queues {
     /// Notes that `key` was written.
     pub fn written(&mut self, key: &Bytes) {
         if self.by_key.get_mut(key).is_some_and(|known| !std::mem::replace(&mut known.is_ready, true)) {
-            self.ready.push_back(key.clone());
+            self.ready.push_back((key.clone(), Instant::now()));
         }
     }
 
     /// Notes that every key may have changed.
     pub fn all_written(&mut self) {
         self.by_key.values_mut().for_each(|key| key.is_ready = true);
-        self.ready = self.by_key.keys().cloned().collect();
+        self.ready = self.by_key.keys().cloned().zip(std::iter::repeat(Instant::now())).collect();
     }
 
     /// Whether a written key is left to offer.
@@ -86,7 +88,7 @@ impl Queues {
     pub fn peek(&mut self) -> Option<(SessionId, Bytes)> {
         loop {
             let Some((from, want)) = self.places.pop_first() else {
-                self.offered = self.ready.pop_front()?;
+                (self.offered, self.written_at) = self.ready.pop_front().map(|(key, at)| (key, Some(at)))?;
                 if let Some(key) = self.by_key.get_mut(&self.offered) {
                     key.is_ready = false;
                     self.places.extend(key.queues.keys().map(|want| (0, want.clone())));
@@ -103,6 +105,11 @@ impl Queues {
                 return Some((session, self.offered.clone()));
             }
         }
+    }
+
+    /// When the key of [`Queues::peek`] was written.
+    pub fn written_at(&self) -> Option<Instant> {
+        self.written_at
     }
 
     /// Takes the client of [`Queues::peek`].

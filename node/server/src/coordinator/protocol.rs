@@ -402,13 +402,10 @@ fn wait_for_lock(core: &mut Core, cores: &CoreSet, patience: Option<u32>) -> Res
 
 /// Ends a transaction, after the blocked clients that it can serve. Returns false if it has missed a core for the first.
 fn finish(core: &mut Core, serves_blocked: bool) -> bool {
-    let (mut serves, mut has_served, mut keys) = (serves_blocked, false, Vec::new());
-    while core.coordinator.has_lock() || !has_siblings(core) {
-        let due = seal_shares(core, &end_batch, serves);
-        // Keys are offered in the order in which they came up, each to all its cross-core waits.
-        let places = mem::replace(&mut keys, due);
-        keys.sort_by_key(|key| places.iter().position(|one| one == key).unwrap_or(usize::MAX));
-        let Some(&(core_index, _)) = keys.first() else { break };
+    let (mut serves, mut has_served) = (serves_blocked, false);
+    while (core.coordinator.has_lock() || !has_siblings(core))
+        && let Some(core_index) = seal_shares(core, &end_batch, serves)
+    {
         core.coordinator.miss = None;
         ingress::rerun_cross_core_wait(core, core_index);
         serves = core.coordinator.miss != Some(Miss::Taken);

@@ -7,7 +7,6 @@ use config::AppendFsync;
 use replication::Ticket;
 use resp::Reply;
 use smallvec::SmallVec;
-use store::hash::key_hash;
 
 use crate::coordinator::Cores;
 use crate::core::Core;
@@ -105,16 +104,14 @@ fn take_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync)) -> Ending {
     Ending { shares, awaited: Cores::new(), reply_to: None }
 }
 
-/// A core that has stopped at a client who waits on several, and the hash of the key that it is offering.
-pub(super) type Due = (u16, Option<u64>);
-
 /// Ties together what the cores of the transaction have logged, after calling `end` on each unless its commands have ended
-/// already. If it `serves_blocked`, returns the cores that have stopped at a client who waits on several.
+/// already. If it `serves_blocked`, returns a core that has stopped at a client who waits on several: the one whose key
+/// was written first.
 pub(super) fn seal_shares(
     core: &mut Core,
     end: &(dyn Fn(&mut Core) + Sync),
     serves_blocked: bool,
-) -> Vec<Due> {
+) -> Option<u16> {
     let (own, cores) = (core.env.index(), core.cores_of_transaction());
     let Ending { shares, awaited, reply_to } =
         core.coordinator.ending.take().unwrap_or_else(|| take_shares(core, end));
@@ -150,9 +147,9 @@ pub(super) fn seal_shares(
         let is_due = serves_blocked && blocking::serve_local_waiters(core);
         core.publish_journal();
         core.update_gate();
-        is_due.then(|| core.blocked.next_due().and_then(|(_, key)| Some(key_hash(&key?))))
+        is_due.then(|| core.blocked.due_since())
     });
     let step = core.coordinator.has_lock().then_some(core.coordinator.step);
     core.propagation.set_step(step);
-    cores.into_iter().zip(due).filter_map(|(core, key)| Some((core, key?))).collect()
+    cores.into_iter().zip(due).filter_map(|(core, since)| Some((since?, core))).min().map(|(_, core)| core)
 }
