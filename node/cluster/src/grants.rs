@@ -273,9 +273,7 @@ impl Cluster {
         self.save_later(true);
         self.take_slots(slots, from, now);
         if let Some(giver) = self.nodes.find(from) {
-            // Redis and Valkey ignore a grant in their master's stream, and can report its slots with the source's next epoch.
-            let trusts_source =
-                epoch.is_some() && !self.nodes[giver].sibling && self.nodes().all(Node::may_be_ringmaster);
+            let trusts_source = epoch.is_some() && !self.nodes[giver].sibling;
             let import = Import { trusts_source, ..Import::new(giver, now) };
             self.slots.recent_imports.extend(slots.iter().map(|slot| (*slot, import)));
         }

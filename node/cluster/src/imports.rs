@@ -19,9 +19,9 @@ const NEWS_MS: u64 = 1000;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Import {
     pub(crate) from: NodeIndex,
-    /// When it was imported, or last claimed by the shard of the source.
+    /// All nodes must be heard after this time: that of the import, or of the last claim by the shard of the source.
     pub(crate) since: u64,
-    /// Whether any later claim of the source itself is meant: its grant has lapsed, or the slot has moved back.
+    /// Whether the source has stopped claiming it. It claims it again only if its grant lapses, or the slot moves back.
     pub(crate) trusts_source: bool,
 }
 
@@ -35,11 +35,13 @@ impl Cluster {
     /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch
     /// for another reason before it learned that. The keys are on this node, so this node takes a newer epoch.
     pub(crate) fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
-        let import = self
-            .slots
-            .recent_imports
-            .get(&slot)
-            .filter(|import| !import.trusts_source || import.from != claimer);
+        // Redis and Valkey can report the slot with the source's next epoch. That comes sooner than this node can be replaced.
+        let is_trusted = |import: &Import| {
+            import.trusts_source
+                && import.from == claimer
+                && self.clock.max(self.stalled_until) > import.since + self.config.node_timeout / 2
+        };
+        let import = self.slots.recent_imports.get(&slot).filter(|import| !is_trusted(import));
         import.is_some_and(|import| self.same_shard(claimer, import.from))
             && !self.same_shard(claimer, self.me)
     }
@@ -51,7 +53,7 @@ impl Cluster {
 
     /// Notes a claim of `claimer` that [is unaware](Cluster::is_unaware_of_import) of the import of `slot`.
     pub(crate) fn prolong_import(&mut self, slot: Slot, claimer: NodeIndex) {
-        // If the defence must wait, the import lasts until the next heartbeat. Other packets could end it before.
+        // If the defence must wait, the import must outlast the claimer's next heartbeat. Other packets could end it before.
         let wait = if self.may_defend_imports() { 0 } else { self.config.node_timeout };
         let since = self.nodes[claimer].data_received + wait;
         self.slots.recent_imports.entry(slot).and_modify(|import| import.since = since.max(import.since));
@@ -74,7 +76,7 @@ impl Cluster {
         if slots.len() < self.myself().slots.len() { slots } else { SlotSet::default() }
     }
 
-    /// Whether `slot` is such an import of `owner`, and this node, its replica, has the keys.
+    /// Whether `slot` may be such an import of `owner`, and this node, its replica, has the keys.
     pub(crate) fn has_doubted_import_of(&self, owner: NodeIndex, slot: Slot) -> bool {
         self.myself().master == Some(owner)
             && self.nodes[owner].has_doubts
@@ -88,7 +90,10 @@ impl Cluster {
         }
         for slot in slots_of(&without(header.slots, &self.claims_of(sender))) {
             if self.serves(slot) && self.is_unaware_of_import(sender, slot) {
-                self.slots.recent_imports.entry(slot).and_modify(|import| import.since = now);
+                self.slots
+                    .recent_imports
+                    .entry(slot)
+                    .and_modify(|import| import.since = now.max(import.since));
             }
         }
     }

@@ -46,12 +46,12 @@ impl Cluster {
         }
         let sender = self.sender(via, header.sender);
         if let Some(sender) = sender {
+            self.note_absence(now);
             if !matches!(body, Body::Heartbeat(_)) {
                 self.limit_new_epoch_to_claims(sender, &header);
                 self.prolong_contested_imports(sender, &header, now);
             }
             self.update_sender(sender, via, &header, now);
-            self.note_absence(now);
             self.outbid_predecessor(sender, &header);
         }
         if let (Body::AuthRequest | Body::MfStart, Some(sender)) = (&body, sender)

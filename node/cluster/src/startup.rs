@@ -29,10 +29,12 @@ impl Cluster {
         }
         let mut foreign: Vec<Slot> = Vec::new();
         for slot in with_keys.iter() {
+            // A snapshot of an earlier epoch is from before the import.
+            let is_import = self.slots.recent_imports.contains_key(&slot) && !self.myself().has_unranked_data;
             match self.owner(slot) {
                 Owner::Me => {}
                 _ if self.importing_from(slot).is_some() || self.is_offered(slot) => {}
-                Owner::None if self.is_in_doubt(slot) && !self.slots.recent_imports.contains_key(&slot) => {}
+                Owner::None if self.is_in_doubt(slot) && !is_import => {}
                 Owner::None if !self.is_foreign(slot) => {
                     self.log_notice(format!(
                         "I have keys for unassigned slot {slot}. Taking responsibility for it."

@@ -73,6 +73,16 @@ fn a_target_that_finds_the_keys_keeps_the_slot() {
 }
 
 #[test]
+fn keys_of_an_earlier_epoch_do_not_count() {
+    let (mut net, slot) = claimed();
+    net.kill(TARGET);
+    net.restart(TARGET);
+    net.with(TARGET, Cluster::unranked_data_loaded);
+    net.with(TARGET, |node, now| node.reconcile_keys(&[slot].into_iter().collect(), now));
+    assert!(!net.nodes[TARGET].serves(slot));
+}
+
+#[test]
 fn a_stall_only_delays_the_defence_against_a_source_that_was_not_heard() {
     let (mut net, slot) = claimed();
     net.command(0, "bumpepoch").unwrap();

@@ -9,7 +9,7 @@ use crate::moves_and_failovers::TARGET_REPLICA;
 const TARGET: usize = 2;
 
 /// Moves slots as two Ringmaster nodes do, which tell each other their epochs.
-pub fn migrate(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
+fn migrate(net: &mut Net, slots: &[Slot], from: usize, to: usize) {
     let (giver, taker, epoch) = (net.id(from), net.id(to), net.nodes[from].myself().config_epoch);
     net.with(from, |node, now| _ = node.grant_slots(slots, taker, now));
     net.with(to, |node, now| node.take_granted_slots(slots, giver, Some(epoch), now));
