@@ -48,7 +48,9 @@ impl Cluster {
 
     /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
     pub(crate) fn may_defend_imports(&self) -> bool {
-        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || !self.has_replicas())
+        // A successor no longer counts as a replica, and may have the same epoch.
+        let is_alone = || self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 1;
+        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || is_alone())
     }
 
     /// Notes a claim of `claimer` that [is unaware](Cluster::is_unaware_of_import) of the import of `slot`.

@@ -1,10 +1,11 @@
 //! The target of a move is replaced, and returns when the source has the slot again. Its keys are outdated by then.
 
 use base::Slot;
+use cluster::MoveNote;
 
 use crate::kit::Net;
 use crate::moves::{first_slot, grant_and_take, has_deleted};
-use crate::moves_and_failovers::TARGET_REPLICA;
+use crate::moves_and_failovers::{TARGET_REPLICA, tell};
 
 const TARGET: usize = 2;
 
@@ -34,6 +35,15 @@ fn moved_back(first_move: fn(&mut Net, &[Slot], usize, usize), leaves: bool) -> 
     (net, slot)
 }
 
+/// Lets the target read the last heartbeat of `node`.
+fn hear(net: &mut Net, node: usize) {
+    let heartbeat = net.last_sent[&node].clone();
+    net.with(TARGET, |node, now| {
+        let link = node.link_accepted("127.0.0.1", "127.0.0.1", now).unwrap();
+        node.handle_data(link, &heartbeat, now);
+    });
+}
+
 fn assert_source_keeps(mut net: Net, slot: Slot) {
     net.silent.clear();
     net.advance(15_000);
@@ -53,12 +63,32 @@ fn other_nodes_tell_it_of_a_successor_that_is_down() {
 fn after_a_stall_it_waits_for_news() {
     let (mut net, slot) = moved_back(grant_and_take, false);
     net.dead.clear();
-    // The first thing that it reads is a heartbeat of the source.
-    let heartbeat = net.last_sent[&0].clone();
-    net.with(TARGET, |node, now| {
-        let link = node.link_accepted("127.0.0.1", "127.0.0.1", now).unwrap();
-        node.handle_data(link, &heartbeat, now);
-    });
+    hear(&mut net, 0);
+    assert_source_keeps(net, slot);
+}
+
+#[test]
+fn it_also_waits_for_a_successor_with_its_own_epoch() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], source) = (first_slot(&net, 0), net.id(0));
+    tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
+    net.silent.insert(TARGET);
+    // The election will skip two epochs, because shards take turns.
+    net.with(TARGET, |node, _| node.raise_current_epoch(11));
+    grant_and_take(&mut net, &[slot], 0, TARGET);
+    net.dead.insert(TARGET);
+    net.advance(6000);
+    let epoch = net.nodes[TARGET].myself().config_epoch;
+    assert!(
+        net.nodes[TARGET_REPLICA].serves(slot) && net.nodes[TARGET_REPLICA].myself().config_epoch == epoch
+    );
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    migrate(&mut net, &[slot], TARGET_REPLICA, 0);
+    net.advance(3000);
+    net.dead.clear();
+    [TARGET_REPLICA, 0].into_iter().for_each(|node| hear(&mut net, node));
+    net.seen.clear();
+    assert!(net.nodes[TARGET].myself().config_epoch < net.nodes[0].myself().config_epoch);
     assert_source_keeps(net, slot);
 }
 
