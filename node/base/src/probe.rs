@@ -449,6 +449,8 @@ marks! {
     ShutdownHandsOver,
     /// The new master of a group need not wait for a lease.
     GroupHandsOver,
+    /// A replica leaves its master's stream alone, because its final save may have begun.
+    ShutdownDelaysStream,
     /// A core cannot store its data at a shutdown.
     ShutdownCannotStore,
     /// A script of the ingress is refused at a start, because some core has not loaded its data.

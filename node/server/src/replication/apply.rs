@@ -98,7 +98,7 @@ pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
     report_progress(core, now);
 }
 
-/// Applies what the master sent while a script was suspended, or while `nodes.conf` was being saved.
+/// Applies what the master sent while a script was suspended, `nodes.conf` was being saved, or a shutdown was tried.
 pub fn apply_kept_stream(core: &mut Core) {
     let Core { clients, replication, .. } = core;
     if let Some(Link::Streaming(session)) = replication.upstream.as_ref().map(|upstream| upstream.link())
@@ -132,6 +132,9 @@ pub fn finish_kept_stream(core: &mut Core) {
 
 /// Runs the complete commands in `input`.
 fn run_stream(core: &mut Core, client: &mut Client, inbound: &mut Inbound, input: &mut Input) {
+    if !inbound.is_ending && core.shared.shutdown.delays_stream() {
+        return;
+    }
     let mut prefetched = 0;
     while client.is_open() && !core.scripting.is_suspended() {
         // The AOF must not get ahead of what `nodes.conf` says about the slots, or a restart could take an emptied one.

@@ -41,6 +41,7 @@ use steps::Action;
 use crate::client::pause::{PauseReason, PauseScope};
 use crate::core::Core;
 use crate::migration::cancel_migration;
+use crate::replication::apply_kept_stream;
 use crate::shutdown::steps::{
     advance_steps, ask_lagging_replicas, may_exit, report_paused, report_ready, report_stored, saves_at_end,
 };
@@ -126,6 +127,7 @@ fn cancel(core: &mut Core) {
     core.aof.schedule_missing_base(&home);
     core.pause.stop(PauseReason::Shutdown);
     core.update_expired_keys_mode();
+    apply_kept_stream(core);
     core.resume_paused();
     core.scheduler.keep_awake();
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 use commands::Error;
 use config::Config;
 use config::shutdown::{NOSAVE, NOW};
@@ -148,6 +149,18 @@ impl Shutdown {
     pub(super) fn all_stored(&self, attempt: u64) -> bool {
         let state = self.state();
         state.attempt == attempt && state.stored == state.cores
+    }
+
+    /// Whether the final save may have begun. A replica must then neither apply nor acknowledge further writes. Before, a
+    /// master that shuts down too may still wait for that.
+    #[inline]
+    pub fn delays_stream(&self) -> bool {
+        let delays =
+            self.is_requested() && self.requested().is_some_and(|(attempt, _)| self.all_stored(attempt));
+        if delays {
+            probe::mark(Mark::ShutdownDelaysStream);
+        }
+        delays
     }
 
     /// Notes that a core is ready to stop, or that it cannot save its data.
