@@ -114,7 +114,8 @@ async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64
     if task.core().borrow().propagation.in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");
     }
-    while task.core().borrow().propagation.in_batch() {
+    let must_wait = |core: &Core| core.propagation.in_batch() || core.shared.shutdown.delays_stream();
+    while must_wait(&task.core().borrow()) {
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();

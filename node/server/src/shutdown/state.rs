@@ -151,7 +151,7 @@ impl Shutdown {
         state.attempt == attempt && state.stored == state.cores
     }
 
-    /// Whether the final save may have begun. A replica must then neither apply nor acknowledge further writes. Before, a
+    /// Whether the final save may have begun. A replica must then not acknowledge further writes. Before, a
     /// master that shuts down too may still wait for that.
     #[inline]
     pub fn delays_stream(&self) -> bool {

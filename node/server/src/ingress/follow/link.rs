@@ -192,9 +192,6 @@ async fn change_keys(
         if shared(core, |shared| shared.source(task.id()).is_none_or(|source| source.socket.is_none())) {
             return Some(Err(Ended::Broken("it was closed".to_owned())));
         }
-        if core.shared.shutdown.delays_stream() {
-            return None;
-        }
         let outcome = change(core)?;
         match outcome {
             Ok(()) => record_applied(core, &record),
