@@ -6,7 +6,7 @@
 use base::Slot;
 use base::probe::{self, Mark};
 
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotSet, slots_of, without};
 use crate::state::Cluster;
@@ -35,11 +35,15 @@ impl Cluster {
     /// Whether `claimer` may not know yet that this node imported `slot` from its shard: it may have taken a new epoch
     /// for another reason before it learned that. The keys are on this node, so this node takes a newer epoch.
     pub(crate) fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
-        // Redis and Valkey can report the slot with the source's next epoch. That comes sooner than this node can be replaced.
+        // Redis and Valkey can report the slot with the source's next epoch. That is likelier than a move back, unless a
+        // replica has had the time to take over.
+        let is_old = |import: &Import| {
+            self.clock.max(self.stalled_until) > import.since + self.config.node_timeout / 2
+        };
         let is_trusted = |import: &Import| {
             import.trusts_source
                 && import.from == claimer
-                && self.clock.max(self.stalled_until) > import.since + self.config.node_timeout / 2
+                && (is_old(import) && !self.is_alone_in_shard() || self.nodes().all(Node::may_be_ringmaster))
         };
         let import = self.slots.recent_imports.get(&slot).filter(|import| !is_trusted(import));
         import.is_some_and(|import| self.same_shard(claimer, import.from))
@@ -49,8 +53,11 @@ impl Cluster {
     /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
     pub(crate) fn may_defend_imports(&self) -> bool {
         // A successor no longer counts as a replica, and may have the same epoch.
-        let is_alone = || self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 1;
-        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || is_alone())
+        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || self.is_alone_in_shard())
+    }
+
+    fn is_alone_in_shard(&self) -> bool {
+        self.nodes().filter(|node| node.shard_id == self.myself().shard_id).count() == 1
     }
 
     /// Notes a claim of `claimer` that [is unaware](Cluster::is_unaware_of_import) of the import of `slot`.

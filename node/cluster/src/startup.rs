@@ -29,7 +29,7 @@ impl Cluster {
         }
         let mut foreign: Vec<Slot> = Vec::new();
         for slot in with_keys.iter() {
-            // A snapshot of an earlier epoch is from before the import.
+            // A snapshot of an earlier epoch may be from before the import.
             let is_import = self.slots.recent_imports.contains_key(&slot) && !self.myself().has_unranked_data;
             match self.owner(slot) {
                 Owner::Me => {}

@@ -104,3 +104,15 @@ fn it_does_not_contest_a_source_that_has_granted_the_slot() {
         assert_source_keeps(net, slot);
     }
 }
+
+#[test]
+fn it_yields_at_once_after_a_takeover() {
+    let mut net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    migrate(&mut net, &[slot], 0, TARGET);
+    net.silent.insert(TARGET);
+    net.ok(TARGET_REPLICA, "failover takeover");
+    migrate(&mut net, &[slot], TARGET_REPLICA, 0);
+    hear(&mut net, 0);
+    assert!(!net.nodes[TARGET].serves(slot));
+}
