@@ -176,7 +176,8 @@ impl ClientRing {
         self.finished_sends.pop()
     }
 
-    /// Syncs the data written to `file` so far (fdatasync). The descriptor must stay open until the next enter.
+    /// Syncs the data written to `file` so far (fdatasync). The descriptor must stay open until the completion: io_uring
+    /// may look it up only when the fsync begins.
     pub fn sync(&mut self, token: Token, file: RawFd) {
         self.push(token, file, Work::Sync { with_metadata: false });
     }

@@ -199,13 +199,11 @@ fn sockets_that_send_much_leave_room_for_the_last() {
 }
 
 #[test]
-fn a_file_may_be_closed_while_it_is_synced() {
+fn many_fsyncs_all_end() {
     with_each_ring(|mut ring| {
         let folder = std::fs::File::open(std::env::temp_dir()).unwrap();
         // More than the threads of epoll take.
         (0..100).for_each(|index| ring.sync_all(Token::of(Op::Sync, index), folder.as_raw_fd()));
-        ring.enter(Wait::No).unwrap();
-        drop(folder);
         (0..100).for_each(|_| assert_eq!(next(&mut ring, Op::Sync).result, 0));
     });
 }

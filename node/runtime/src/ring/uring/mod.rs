@@ -193,7 +193,6 @@ fn entry(fd: RawFd, work: Work) -> squeue::Entry {
         Work::Write { bytes, at } => {
             opcode::Write::new(fd, bytes.cast(), bytes.len() as u32).offset(at).build()
         }
-        // The kernel holds its own reference to the file after submission.
         Work::Sync { with_metadata: true } => opcode::Fsync::new(fd).build(),
         Work::Sync { with_metadata: false } => opcode::Fsync::new(fd).flags(FsyncFlags::DATASYNC).build(),
         Work::Cancel(token) => opcode::AsyncCancel::new(token.pack()).build(),

@@ -143,7 +143,7 @@ impl Writer {
     pub fn switch_to(&mut self, file: File, size: u64, sum: Checksum) {
         let before = std::mem::replace(&mut self.file, file);
         // An fsync in the ring still refers to the file by its descriptor.
-        self.previous_file = self.sync.is_some().then_some(before);
+        self.previous_file = self.previous_file.take().or(self.sync.is_some().then_some(before));
         (self.size, self.switched_at) = (size, Some(self.appended));
         (self.sum, self.summed, self.is_inherited) = (sum, 0, false);
         if let Some(failure) = &mut self.sync_failure {
