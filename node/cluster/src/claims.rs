@@ -90,6 +90,7 @@ impl Cluster {
                 && (has_doubts && self.is_in_doubt(slot) || self.is_arriving(slot))
                 && self.slots.owner(slot) != Some(claimer)
                 || self.precedes_request(slot, claimer, epoch)
+                || claimer == my_master && self.precedes_doubt(slot, epoch)
         };
         for slot in slots_of(&new).filter(|slot| !is_outdated(*slot)).collect::<Vec<_>>() {
             self.apply_claim(claimer, epoch, slot, my_master, &mut taken);
@@ -168,6 +169,19 @@ impl Cluster {
         self.slots.rebind(&mut self.nodes, slot, claimer);
         self.todo.update_state = true;
         if is_ours || is_move { self.save_later(is_ours) } else { self.save_news_of(claimer) }
+    }
+
+    /// Whether a claim of this replica's master, with this `epoch`, may be from before `slot` went to the shard that now has
+    /// it in doubt. After a promotion, this node would take the doubt for its own, and claim the slot without its keys.
+    fn precedes_doubt(&self, slot: Slot, epoch: u64) -> bool {
+        let Some(owner) = self.slots.owner(slot).filter(|owner| !self.same_shard(*owner, self.me)) else {
+            return false;
+        };
+        let owner = &self.nodes[owner];
+        owner.has_doubts
+            && epoch < owner.config_epoch
+            && !self.is_arriving(slot)
+            && !self.has_successor(owner)
     }
 
     fn is_arriving(&self, slot: Slot) -> bool {

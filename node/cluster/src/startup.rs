@@ -67,6 +67,7 @@ impl Cluster {
         let is_closed =
             |slot: &Slot| self.importing_from(*slot).is_none() && self.collector_of(*slot).is_none();
         for slot in with_keys.iter().filter(is_closed) {
+            strays.has_unconfirmed |= self.slots.given_up.contains(slot);
             let Owner::Node(owner) = self.owner(slot) else { continue };
             let owner = &self.nodes[owner];
             let heard = owner.sibling || owner.data_received > since;
