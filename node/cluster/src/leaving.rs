@@ -226,11 +226,9 @@ impl Cluster {
         if flags & own_flag::STALE != 0 && flags & own_flag::NOT_YET != 0 {
             return self.restart.iter_mut().for_each(|restart| restart.volunteer = Some(id));
         }
-        // One that has all acknowledged writes is awaited even if it is shutting down.
-        let is_holder = self.holders_of_own_writes().iter().any(|holders| holders.contains(&id));
-        // The handover of a shutdown is declined for lack of a link, whatever data the replica has.
-        let is_final = flags & own_flag::STALE != 0 || !is_holder && self.leaving.is_none();
-        if let Some(restart) = self.restart.as_mut().filter(|_| is_final) {
+        // The handover of a shutdown is declined for lack of a link, whatever data the replica has. That answer can be so late
+        // that it reaches the next process.
+        if let Some(restart) = self.restart.as_mut().filter(|_| flags & own_flag::STALE != 0) {
             restart.declined.insert(id);
         }
         if self.successor().is_some_and(|(id, _)| id == self.nodes[replica].id) {

@@ -262,6 +262,20 @@ fn a_shutdown_does_not_end_the_wait_of_a_master_that_has_restarted_empty() {
 }
 
 #[test]
+fn a_late_answer_to_a_shutdown_does_not_end_the_wait_of_a_restarted_master() {
+    let mut net = restart_beside_a_silent_replica();
+    net.loading.insert(3);
+    net.silent.clear();
+    net.advance(3000);
+    net.with(0, |node, now| {
+        node.leave(true, now);
+        node.stay();
+    });
+    net.advance(200);
+    assert!(net.nodes[0].may_be_stale());
+}
+
+#[test]
 fn a_manual_failover_does_not_go_on_when_a_restart_has_ended_the_pause() {
     let mut net = shards(|_| {});
     net.offsets.insert(0, 100);
