@@ -161,6 +161,9 @@ fn an_aof_that_moves_off_a_full_disk_loses_no_later_write_and_tears_no_transacti
             wait_until("writes are taken again", || client.line("MSET a 2 b 2") == Value::ok());
             expect(&mut client, "WAITAOF 1 0 0;MSET a 3 b 3", "+OK");
             wait_until("it has moved", || has_no_rewrite(&mut client));
+            let base = format!("{old}/{}/appendonlydir/appendonly.aof.1.base.rdb", server.process.port + 1);
+            wait_until("the old files are deleted", || !std::fs::exists(&base).unwrap());
+            assert!(std::fs::exists(format!("{old}/{}/appendonlydir", server.process.port + 1)).unwrap());
             server.process.kill();
             assert!(server.process.restart(&["--dir", &old]).unwrap_err().contains(" missing"));
         } else {

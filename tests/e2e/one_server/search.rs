@@ -188,7 +188,9 @@ fn documents_that_a_transaction_writes_in_turn_are_read_once() {
 fn the_fields_of_ft_info_are_where_node_redis_4_reads_them() {
     let server = Server::start(2, &[]);
     let client = &mut server.client();
-    expect(client, "FT.CREATE i STOPWORDS 1 x SCHEMA t TEXT n NUMERIC;HSET a t one,two;HSET b n text", ":1");
+    // The search waits for the first scan, which could count the failure a second time.
+    expect(client, "FT.CREATE i STOPWORDS 1 x SCHEMA t TEXT n NUMERIC;FT.SEARCH i *", "*[:0");
+    expect(client, "HSET a t one,two;HSET b n text", ":1");
     let Value::Array(info) = client.line("FT.INFO i") else { panic!("FT.INFO gives no array") };
     for (at, field) in [
         (8, "+num_docs :1"),
