@@ -21,7 +21,8 @@ pub(crate) struct Import {
     pub(crate) from: NodeIndex,
     /// All nodes must be heard after this time: that of the import, or of the last claim by the shard of the source.
     pub(crate) since: u64,
-    /// Whether the source has stopped claiming it. It claims it again only if its grant lapses, or the slot moves back.
+    /// Whether the source is another Ringmaster process that has granted the slot. Such a source does not claim it with a new
+    /// epoch unless the grant has lapsed, or the slot has moved back.
     pub(crate) trusts_source: bool,
 }
 
@@ -68,7 +69,7 @@ impl Cluster {
         self.slots.recent_imports.entry(slot).and_modify(|import| import.since = since.max(import.since));
     }
 
-    /// The imports that `nodes.conf` has. Those that trust their source are left out, because the file cannot say so.
+    /// The imports to store in `nodes.conf`. The file has no field for [`Import::trusts_source`], so those are left out.
     pub(crate) fn imports_to_remember(&self) -> impl Iterator<Item = (Slot, NodeIndex)> {
         let imports = self.slots.recent_imports.iter().filter(|(_, import)| !import.trusts_source);
         imports.map(|(slot, import)| (*slot, import.from))

@@ -72,7 +72,8 @@ pub(crate) struct ManualFailover {
     relies_on_pause: bool,
     /// On the replica: whether the operator has given FORCE.
     pub(crate) is_forced: bool,
-    /// On the replica: whether that order stands alone. A master that asks for a successor offers no synchronization.
+    /// On the replica: whether only the operator has asked for this failover. If the master has too, it will not
+    /// synchronize this replica first, so FORCE must not wait for that.
     pub(crate) is_unasked: bool,
     /// On the replica: a replica with a lesser ID that has a manual failover too. If both went on asking, the votes would stay split.
     pub(crate) rival: Option<NodeId>,

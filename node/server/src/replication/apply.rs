@@ -79,7 +79,8 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 }
 
 /// Applies the bytes that `client`, the master, sent. While a script is suspended they are only kept: neither its keys
-/// nor its code may change under it. They also wait for `nodes.conf`, and after the final save of a shutdown.
+/// nor its code may change under it. They are also kept while `nodes.conf` is being saved, and from the final save
+/// of a shutdown on.
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
     client.count_input(data.len(), core.env.steady_ms());
     let now = core.env.bus_now();

@@ -151,8 +151,8 @@ impl Shutdown {
         state.attempt == attempt && state.stored == state.cores
     }
 
-    /// Whether the final save may have begun. A replica must then not acknowledge further writes. Before, a
-    /// master that shuts down too may still wait for that.
+    /// Whether the final save may have begun. A replica must then not acknowledge further writes. It must not stop
+    /// earlier: two processes that replicate each other and shut down together would wait for each other.
     #[inline]
     pub fn delays_stream(&self) -> bool {
         let delays =
