@@ -105,8 +105,8 @@ pub struct Replica {
     /// Offset of the next byte to send to it.
     pub(super) cursor: u64,
     pub(super) attention: Attention,
-    /// The offset it has applied.
-    acked: u64,
+    /// The offset it has applied. Until it says so, it may lack even the writes at offset 0, which came before the backlog.
+    acked: Option<u64>,
     /// The offset up to which it has fsynced.
     synced: u64,
     /// Its last acknowledgement had such an offset, so its append-only file is on.
@@ -156,7 +156,7 @@ impl Replica {
     /// Notes that it has applied the stream up to `acked` and fsynced it up to `synced`. Returns whether it can take
     /// the stream from now on, because it has loaded its snapshot.
     pub fn acknowledge(&mut self, acked: u64, synced: Option<u64>, now_ms: u64) -> bool {
-        self.acked = self.acked.max(acked);
+        self.acked = self.acked.max(Some(acked));
         (self.synced, self.has_aof) = (self.synced.max(synced.unwrap_or(0)), synced.is_some());
         self.last_seen_ms = now_ms;
         let loaded = self.stage == ReplicaState::Loading;
@@ -187,12 +187,12 @@ impl Replica {
 
     /// The offset it has applied.
     pub fn acked(&self) -> u64 {
-        self.acked
+        self.acked.unwrap_or(0)
     }
 
     /// Whether it has applied the stream up to `offset`.
     pub fn has_acked(&self, offset: u64) -> bool {
-        self.is_online() && self.acked >= offset
+        self.is_online() && self.acked >= Some(offset)
     }
 
     /// Seconds since it last acknowledged.
@@ -359,12 +359,13 @@ impl Replicas {
 
     /// The number of replicas that have fsynced the stream up to `offset`.
     pub fn count_synced(&self, offset: u64) -> usize {
-        self.count(|replica| replica.is_online() && replica.synced >= offset)
+        self.count(|replica| replica.has_acked(0) && replica.synced >= offset)
     }
 
     pub(super) fn levels(&self) -> Levels {
-        let of =
-            |one: &Replica| [(one.acked, self.acked(one.acked)), (one.synced, self.count_synced(one.synced))];
+        let of = |one: &Replica| {
+            [(one.acked(), self.acked(one.acked())), (one.synced, self.count_synced(one.synced))]
+        };
         self.iter().map(of).collect()
     }
 

@@ -88,6 +88,18 @@ fn wait_ends_when_a_replica_has_acknowledged_the_write() {
 }
 
 #[test]
+fn wait_counts_no_silent_replica_for_a_write_from_before_the_backlog() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    core.request(client, "SET a 1");
+    assert_eq!(core.replication.offset(), 0);
+    let replica = add_replica(&mut core);
+    assert_eq!(core.request(client, "WAIT 1 0"), "");
+    core.request(replica, "REPLCONF ACK 0");
+    assert_eq!(core.output(client), ":1");
+}
+
+#[test]
 fn a_replica_of_another_history_waits_for_a_snapshot() {
     let mut core = Core::for_test();
     let replica = core.connect();
