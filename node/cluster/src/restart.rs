@@ -125,7 +125,7 @@ impl Cluster {
                 return true;
             }
         }
-        let replicas = || self.myself().replicas.iter().map(|replica| (*replica, &self.nodes[*replica]));
+        let replicas = || self.nodes.iter().filter(|(index, _)| self.is_bound_to_follow(*index));
         let is_early = now < self.myself().created + WRITABLE_DELAY_MS;
         // This node may not have heard yet that its predecessor has become its replica.
         let mut mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
@@ -161,6 +161,13 @@ impl Cluster {
         true
     }
 
+    /// Whether `node` is a replica of this master, or becomes one when it hears of its promotion.
+    fn is_bound_to_follow(&self, node: NodeIndex) -> bool {
+        let head = self.nodes[node].master.unwrap_or(node);
+        let is_replaced = self.same_shard(head, self.me) && self.nodes[head].slots.is_empty();
+        node != self.me && (head == self.me || is_replaced)
+    }
+
     /// Whether a replica is there and understands a request to take over.
     pub(crate) fn can_be_asked(&self, node: &Node, now: u64) -> bool {
         node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
@@ -176,20 +183,20 @@ impl Cluster {
 
     /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
     fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
-        let may_be_ahead = |node: &Node| match node.offset_received {
+        let may_be_ahead = |index: NodeIndex, node: &Node| match node.offset_received {
             0 => restart.offset < i64::MAX,
-            _ if !node.is_ringmaster || node.master != Some(self.me) => false,
+            _ if !node.is_ringmaster || !self.is_bound_to_follow(index) => false,
             _ if self.is_last_resort(node, now) => false,
             // After a power cut, it takes seconds to notice that the rest of its snapshot will not come.
             _ if node.hides_offset => restart.offset < i64::MAX,
             _ => node.offset > restart.offset,
         };
         let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
-        let silent = mates.map(|node| &self.nodes[node]).find(|node| {
+        let silent = mates.map(|index| (index, &self.nodes[index])).find(|(index, node)| {
             let is_out = node.sibling || node.flags.has(Flags::NOADDR) || restart.declined.contains(&node.id);
-            !is_out && may_be_ahead(node) && self.may_return_to_take_over(node)
+            !is_out && may_be_ahead(*index, node) && self.may_return_to_take_over(node)
         });
-        let Some(silent) = silent else { return false };
+        let Some((_, silent)) = silent else { return false };
         probe::mark(if silent.hides_offset {
             Mark::RestartAwaitsLoadingReplica
         } else {

@@ -174,6 +174,33 @@ fn a_new_master_that_restarts_empty_gives_way_to_its_predecessor() {
     until(&mut net, "the return of the data", TIMEOUT, |net| net.nodes[0].myself().is_master());
 }
 
+#[test]
+fn a_new_master_that_restarts_empty_gives_way_to_a_node_that_has_missed_its_promotion() {
+    // The former master, or its other replica.
+    for (survivor, lost) in [(0, 6), (6, 0)] {
+        let mut net = Net::cluster(3, 4);
+        net.offsets.extend([(0, 100), (3, 100), (6, 100)]);
+        net.advance(1000);
+        let outdated = net.last_sent[&survivor].clone();
+        net.silent.insert(survivor);
+        net.ok(3, "failover force");
+        time_to_promotion(&mut net);
+        net.kill(lost);
+        net.kill(3);
+        net.offsets.insert(3, 0);
+        net.restart(3);
+        net.with(3, |node, now| node.unranked_data_loaded(now));
+        net.advance(TIMEOUT);
+        assert!(net.nodes[3].may_be_stale());
+        net.silent.clear();
+        net.unlinked.insert(survivor);
+        net.deliver_on_new_link(3, &outdated);
+        assert!(net.nodes[3].may_be_stale(), "node {survivor}");
+        until(&mut net, "the return of the data", 3 * TIMEOUT, |net| net.nodes[3].myself().is_replica());
+        assert!(net.nodes[survivor].myself().is_master());
+    }
+}
+
 /// Node 0 is back without its data, and hears nothing from its replica, node 3.
 fn restart_beside_a_silent_replica() -> Net {
     let mut net = Net::cluster(3, 3);

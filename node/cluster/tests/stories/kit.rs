@@ -205,6 +205,12 @@ impl Net {
         self.with(to, |node, now| node.handle_data(link, bytes, now));
     }
 
+    /// The same on a connection of its own, whose answers are lost.
+    pub fn deliver_on_new_link(&mut self, to: usize, bytes: &[u8]) {
+        let link = self.nodes[to].link_accepted("127.0.0.1", "127.0.0.1", self.now).unwrap();
+        self.with(to, |node, now| node.handle_data(link, bytes, now));
+    }
+
     /// Kills a process, as with `kill -9`.
     pub fn kill(&mut self, i: usize) {
         self.dead.insert(i);
