@@ -373,6 +373,10 @@ marks! {
     RestartAwaitsSilentReplica,
     /// It waits for one that is still loading a snapshot from before the restart.
     RestartAwaitsLoadingReplica,
+    /// A master has not run for the node timeout, and waits to hear whether it has been replaced.
+    StalledMasterAwaitsNews,
+    /// The master of a group stops serving, because its first core has not run for the node timeout.
+    GroupStopsForItsFirstCore,
     /// A node takes over from a restarted master to which it has never been connected.
     UnlinkedReplicaTakesOver,
     /// A master and its replica have both restarted, and only the replica has found data.

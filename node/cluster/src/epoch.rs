@@ -6,7 +6,6 @@
 
 use crate::command_error::CommandError;
 use crate::effects::Save;
-use crate::health::{DownReason, State};
 use crate::node::NodeIndex;
 use crate::slot_set::slots_of;
 use crate::state::Cluster;
@@ -80,15 +79,6 @@ impl Cluster {
         let is_kept =
             |slot| self.serves(slot) && !self.is_granted(slot) && self.migrating_to(slot) != Some(sender);
         header.state_fail && !self.has_in_sync_set() && slots_of(header.slots).any(is_kept)
-    }
-
-    /// Notes if this node is cut off, or was stopped for the node timeout. Half of that can suffice for a failover.
-    pub(crate) fn note_absence(&mut self, now: u64) {
-        self.was_absent |= self.state() == State::Fail(DownReason::Minority)
-            || now > self.next_tick.saturating_add(self.config.node_timeout);
-        if now > self.next_tick.saturating_add(self.config.node_timeout / 2) {
-            self.stalled_until = now;
-        }
     }
 
     /// Takes a new epoch when `sender` has the same epoch and a greater ID.

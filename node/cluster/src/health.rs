@@ -33,7 +33,7 @@ pub enum DownReason {
     SlotsUncovered,
     /// It cannot reach a majority of the voting masters.
     Minority,
-    /// It can reach a majority again, or has been replaced, and waits for configuration changes before it serves.
+    /// It can reach a majority again, has stalled, or has been replaced, and waits for configuration changes before it serves.
     Rejoining,
     /// With `synchronous-replication`: it can neither reach an in-sync replica nor have that replica removed from the set.
     Unconfirmed,
@@ -53,6 +53,9 @@ pub(crate) struct Health {
     state: State,
     first_update: Option<u64>,
     last_in_minority: Option<u64>,
+    /// See `stalls`.
+    pub(crate) stall_deadline: Option<u64>,
+    pub(crate) awaits_news_until: u64,
     /// All failed masters were found to await an election. Cleared by each failure and each tick.
     pub(crate) elections_expected: bool,
 }
@@ -63,6 +66,8 @@ impl Default for Health {
             state: State::Fail(DownReason::Starting),
             first_update: None,
             last_in_minority: None,
+            stall_deadline: None,
+            awaits_news_until: 0,
             elections_expected: false,
         }
     }
@@ -118,7 +123,7 @@ impl Cluster {
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
         }
-        if self.may_lose_slots_to_successor() {
+        if self.may_lose_slots_to_successor() || master && now < self.health.awaits_news_until {
             state = State::Fail(DownReason::Rejoining);
         }
         if self.in_sync.is_cut_off {

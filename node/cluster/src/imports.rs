@@ -9,11 +9,9 @@ use base::probe::{self, Mark};
 use crate::node::{Node, NodeIndex};
 use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotSet, slots_of, without};
+use crate::stalls::NEWS_MS;
 use crate::state::Cluster;
 use crate::wire::Header;
-
-/// How long a master waits after a stall to hear whether it has been replaced, ms.
-const NEWS_MS: u64 = 1000;
 
 /// A slot of which some nodes may not know yet that it is here.
 #[derive(Debug, Clone, Copy)]

@@ -77,6 +77,7 @@ mod slot_commands;
 mod slot_set;
 mod slots;
 mod split_slots;
+mod stalls;
 mod startup;
 mod state;
 mod stats;

@@ -451,6 +451,7 @@ impl Cluster {
 
     /// Ends an event: runs the deferred work, then saves the configuration, then releases the packets.
     pub(crate) fn finish(&mut self, now: u64) {
+        self.check_stall(now);
         self.clock = now;
         self.seat_members();
         self.follow_membership(now);
@@ -474,6 +475,7 @@ impl Cluster {
         self.update_process_role();
         self.notify_siblings(now);
         self.hasten_tick(now);
+        self.renew_stall_deadline(now);
         self.report_released_slots();
         self.flush_outbox();
         if self.todo.save.is_some() {

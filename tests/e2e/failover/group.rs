@@ -346,8 +346,12 @@ fn a_snapshot_from_before_the_group_replaces_no_replica() {
 
 /// A master, its replica and a witness.
 fn trio(more: &str) -> [Member; 3] {
-    let members =
-        ["", "", "--cluster-witness yes"].map(|role| Member::start(1, &format!("{LAYOUT} {role} {more}")));
+    trio_with_cores(1, more)
+}
+
+fn trio_with_cores(cores: u16, more: &str) -> [Member; 3] {
+    let members = ["", "", "--cluster-witness yes"]
+        .map(|role| Member::start(cores, &format!("{LAYOUT} {role} {more}")));
     wait_until("it has loaded its files", || {
         login(members[0].process.port).line("GROUP CREATE").text() == "OK"
     });
@@ -462,6 +466,32 @@ fn a_master_follows_a_member_that_was_elected_before_others_heard_of_its_removal
     replica.await_lead();
     master.process.thaw();
     master.await_info(&["group_role:replica", "group_state:ok"]);
+}
+
+#[test]
+fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
+    for is_frozen in [true, false] {
+        let [master, replica, witness] =
+            trio_with_cores(2, "--synchronous-replication no --enable-debug-command yes");
+        // The key is on the second core.
+        let mut writers = [(); 8].map(|()| login(master.process.port + 1));
+        let mut sleeper = login(master.process.port);
+        master.expect("INCR a;WAIT 1 0", ":1");
+        for member in [&master, &replica, &witness] {
+            member.order("CONFIG SET cluster-node-timeout 3000", "+OK");
+        }
+        if is_frozen {
+            master.process.freeze()
+        } else {
+            sleeper.send(b"DEBUG SLEEP 1000\r\n")
+        }
+        replica.await_lead();
+        writers.iter_mut().for_each(|writer| _ = writer.try_send(b"INCR a\r\n"));
+        master.process.thaw();
+        for reply in writers.iter_mut().filter_map(Client::read) {
+            assert!(matches!(reply, Value::Error(_)), "{reply}");
+        }
+    }
 }
 
 #[test]

@@ -248,3 +248,18 @@ fn the_generation_grows_even_if_the_clock_is_behind_that_of_a_snapshot() {
     server.crash_and_restart(&[]);
     assert!(generation(server.core(0), server.core(0)).as_str() > FUTURE);
 }
+
+#[test]
+fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
+    let (masters, replicas) = cluster([Ours, Ours, Ours], &[(Ours, 0)]);
+    let mut writers = [(); 8].map(|()| Client::connect(masters[0].port));
+    writers.iter_mut().for_each(|writer| assert_eq!(writer.line("SET b 1").text(), "OK"));
+    assert_eq!(writers[7].line("WAIT 1 0"), Value::Integer(1));
+    masters[0].freeze();
+    wait_until("the replica has taken over", || is_master(replicas[0].port));
+    writers.iter_mut().for_each(|writer| writer.send(b"INCR b\r\n"));
+    masters[0].thaw();
+    for reply in writers.iter_mut().filter_map(Client::read) {
+        assert!(matches!(reply, Value::Error(_)), "{reply}");
+    }
+}

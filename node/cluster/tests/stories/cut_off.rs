@@ -80,6 +80,28 @@ fn a_master_that_has_stalled_gives_the_voters_time_to_answer() {
 }
 
 #[test]
+fn the_deadline_of_a_stalled_master_ends_before_it_is_flagged() {
+    each_case(|mut net, timeout, case| {
+        let (master, deadline) = (net.id(0), net.nodes[0].stall_deadline().unwrap());
+        net.dead.insert(0);
+        net.silent.insert(0);
+        let is_flagged = |net: &Net| net.nodes[1..3].iter().any(|v| v.find_node(master).unwrap().is_failed());
+        until(&mut net, "FAIL", 2 * timeout, is_flagged);
+        assert!(net.now > deadline, "{case}");
+    });
+}
+
+#[test]
+fn masters_that_have_all_stalled_wait_a_second_if_they_have_a_replica() {
+    let mut net = Net::cluster(3, 1);
+    net.now += 60_000;
+    net.advance(50);
+    assert_eq!([0, 1].map(|i| net.nodes[i].state()), [State::Fail(DownReason::Rejoining), State::Ok]);
+    net.advance(1100);
+    assert!(net.nodes[0].is_ok() && net.nodes[0].myself().is_master());
+}
+
+#[test]
 fn a_replica_that_is_promoted_right_after_its_start_waits_like_a_master_that_has_started() {
     let mut net = shards(1000, 0);
     net.kill(3);

@@ -108,6 +108,7 @@ impl EventLoop {
         core.clients.resume_yielded();
         core.end_pause();
         permissions::update_users(core);
+        core.notice_stall();
         if core.cluster.has_effects() {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();
@@ -117,6 +118,8 @@ impl EventLoop {
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
         let (has_events, had_messages) = self.handle_completions(core);
         sockets::continue_handshakes(core);
+        // After a slow command, the messages have the requests of all that time.
+        core.notice_stall();
         let has_messages = core.handle_messages() || had_messages;
         if has_messages {
             core.scheduler.sibling_message();

@@ -109,6 +109,9 @@ fn run(core: &mut Core, now: u64) {
     let Some(member) = &mut group.member else { return };
     member.next_run = member.cluster.next_deadline().min(now + INTERVAL_MS.0);
     let status = member.status(env.config());
+    if status.role == Role::Master {
+        shared.group.stall_deadline.store(member.cluster.stall_deadline().unwrap_or(0), SeqCst);
+    }
     if has_news || status != group.status {
         *lock(&shared.group.report) = member.cluster.group_report(status.role != Role::Unknown);
     }

@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use base::NodeId;
+use base::probe::{self, Mark};
 use cluster::Cluster;
 use config::Config;
 
@@ -84,6 +85,8 @@ pub struct SharedGroup {
     /// Counts the changes of the status.
     version: AtomicU64,
     status: Mutex<Status>,
+    /// The master's [`Cluster::stall_deadline`], or 0.
+    stall_deadline: AtomicU64,
     report: Mutex<Vec<(String, String)>>,
     /// Some core has started without a current AOF.
     lacks_log: AtomicBool,
@@ -225,12 +228,33 @@ pub fn keep_up(core: &mut Core) {
     if core.group.member.is_some() {
         drive::run_if_due(core);
     }
+    if matches!(core.group.role(), Role::Master) && has_stalled(core) {
+        stop_serving(core);
+    }
     if core.shared.group.version.load(SeqCst) != core.group.version {
         adopt_status(core);
     }
     // The group would have no master until a client of this former replica has its reply.
     if core.group.status.is_elected {
         scripts::abort_request(core, "This member becomes the primary");
+    }
+}
+
+/// Whether the first core has been silent for so long that another member may have become the master.
+fn has_stalled(core: &Core) -> bool {
+    let deadline = core.shared.group.stall_deadline.load(SeqCst);
+    deadline != 0 && core.env.bus_now() > deadline
+}
+
+/// Publishes what the first core will find when it runs again.
+fn stop_serving(core: &Core) {
+    let mut status = lock(&core.shared.group.status);
+    if status.role == Role::Master && has_stalled(core) {
+        probe::mark(Mark::GroupStopsForItsFirstCore);
+        (status.role, status.refuses) = (Role::Unknown, true);
+        core.shared.group.version.fetch_add(1, SeqCst);
+        drop(status);
+        core.env.process().wake_cores();
     }
 }
 

@@ -1,0 +1,53 @@
+//! A node that has not run for a while, for example in a stopped process or during a slow command, has missed the news.
+//!
+//! A master may have been replaced meanwhile. The requests in its sockets could run before the packets that say so, and
+//! their writes would be lost. So it serves again only when these packets have had time to arrive. With synchronous
+//! replication, its lease does that.
+
+use base::probe::{self, Mark};
+
+use crate::health::{DownReason, State};
+use crate::state::Cluster;
+
+/// How long a master waits after a stall to hear whether it has been replaced, ms.
+pub(crate) const NEWS_MS: u64 = 1000;
+
+impl Cluster {
+    /// Notes if this node is cut off, or was stopped for the node timeout. Half of that can suffice for a failover.
+    pub(crate) fn note_absence(&mut self, now: u64) {
+        self.was_absent |= self.state() == State::Fail(DownReason::Minority)
+            || now > self.next_tick.saturating_add(self.config.node_timeout);
+        if now > self.next_tick.saturating_add(self.config.node_timeout / 2) {
+            self.stalled_until = now;
+        }
+    }
+
+    /// From when on a replica may have replaced this master, if it handles no event until then. After that time, call
+    /// [`Cluster::tick`] before any command.
+    #[inline]
+    pub fn stall_deadline(&self) -> Option<u64> {
+        self.health.stall_deadline
+    }
+
+    /// Called last in each event.
+    pub(crate) fn renew_stall_deadline(&mut self, now: u64) {
+        let (myself, timeout) = (self.myself(), self.config.node_timeout);
+        let has_successor = myself.replicas.iter().any(|it| self.may_return_to_take_over(&self.nodes[*it]));
+        let is_at_risk = has_successor && myself.serves_slots() && !self.config.synchronous;
+        // A timeout can be as short as the time between two ticks.
+        self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));
+    }
+
+    /// Called in each event, before the clock is set.
+    pub(crate) fn check_stall(&mut self, now: u64) {
+        if self.stall_deadline().is_some_and(|deadline| now > deadline) {
+            probe::mark(Mark::StalledMasterAwaitsNews);
+            self.log_warning(format!(
+                "This primary has not run for {} ms, and waits to hear whether a replica has replaced it.",
+                now - self.clock
+            ));
+            self.health.awaits_news_until = now + NEWS_MS.min(self.config.node_timeout);
+            self.todo.update_state = true;
+        }
+    }
+}
