@@ -325,11 +325,20 @@ impl Cluster {
         my_master: NodeIndex,
         taken: Taken,
     ) {
-        let same_shard = self.same_shard(claimer, self.me);
         let claimed_count = slots_of(claimed).count();
         let emptied = taken.from_my_master > 0 && self.nodes[my_master].slots.is_empty()
             || self.is_overtaken(claimer, epoch);
         if emptied {
+            // A replaced master would be overtaken later, and lose what it has imported as an empty master meanwhile.
+            let has_overtaken = |(index, node): &(NodeIndex, &Node)| {
+                node.serves_slots() && self.is_overtaken(*index, node.config_epoch)
+            };
+            let successor = self.nodes.iter().filter(has_overtaken).max_by_key(|(_, node)| node.config_epoch);
+            let claimer = match successor {
+                Some((successor, _)) if !self.same_shard(claimer, self.me) => successor,
+                _ => claimer,
+            };
+            let same_shard = self.same_shard(claimer, self.me);
             let label = self.nodes[claimer].label();
             let shard = self.nodes[claimer].shard_id;
             if same_shard || self.may_follow_slots(claimer) {

@@ -546,3 +546,17 @@ fn a_former_replica_that_has_doubts_in_another_shard_is_no_successor() {
     net.deliver(SOURCE_REPLICA, 0, &news);
     assert_eq!(net.nodes[0].myself().slots.len(), all.len());
 }
+
+#[test]
+fn a_replaced_master_that_loses_its_last_slot_to_another_shard_follows_its_successor() {
+    let (mut net, slot) = cluster();
+    net.kill(0);
+    net.advance(1500);
+    grant_and_take(&mut net, &[slot], SOURCE_REPLICA, 4);
+    net.advance(1000);
+    // Only the other nodes speak of the successor.
+    net.apart.extend([[0, SOURCE_REPLICA], [0, 4]]);
+    net.restart(0);
+    net.advance(1500);
+    assert_eq!(net.nodes[0].master().map(|master| master.id), Some(net.id(SOURCE_REPLICA)));
+}
