@@ -220,12 +220,14 @@ impl World {
         let target = targets[random.below(targets.len() as u64) as usize];
         let first = random.below(owned.len() as u64) as usize;
         let by_hand = !to_sibling && random.one_in(2);
+        // Replicas would miss a table that changes hands, so the server copies the keys.
+        let is_handover = to_sibling && !brain.has_replicas();
         let slots = match random.below(12) {
             0 if !by_hand => owned, // including its last slot, which makes it a replica
             1..=4 if !by_hand => owned[first..].iter().take(8).copied().collect(),
             _ => vec![owned[first]],
         };
-        self.touch(&slots, source, to_sibling);
+        self.touch(&slots, source, is_handover);
         slots.iter().for_each(|slot| {
             self.moves.busy.insert(*slot);
         });
@@ -233,7 +235,7 @@ impl World {
         let lives = (self.nodes[source].life, self.nodes[target].life);
         let step = match by_hand {
             true => Move::ByHand { slot: slots[0], source, target, step: 0 },
-            false if to_sibling => {
+            false if is_handover => {
                 Move::Cores(Transfer { slots, source, target, lives, epoch: 0 }, HandoverStep::Give)
             }
             false => {
@@ -245,7 +247,7 @@ impl World {
 
     /// Starts tracking the keys of these slots. The owner has them, its replicas, and nodes of the shard of `source`
     /// that are down.
-    fn touch(&mut self, slots: &[Slot], source: usize, to_sibling: bool) {
+    fn touch(&mut self, slots: &[Slot], source: usize, is_handover: bool) {
         let shard = |i: usize, of: usize| {
             let brain = self.nodes[i].cluster.as_ref()?;
             brain.find_node(self.nodes[of].id).map(|node| node.shard_id)
@@ -255,7 +257,7 @@ impl World {
         let down = |i: &usize| self.nodes[*i].cluster.is_none() && is_member(*i);
         let down: Vec<usize> = (0..self.nodes.len()).filter(down).collect();
         for &slot in slots {
-            if to_sibling {
+            if is_handover {
                 self.moves.except(slot, BETWEEN_CORES);
             }
             if !self.moves.touched.insert(slot) {
@@ -498,10 +500,9 @@ impl World {
         if self.nodes[acts].stopped {
             return Some((self.now + 10, Move::Cores(transfer, passage)));
         }
-        let is_doubtful = |i: usize| self.nodes[i].cluster.as_ref().is_some_and(Cluster::may_be_replaced);
+        let has_replicas = self.nodes[acts].cluster.as_ref()?.has_replicas();
         let next = match passage {
-            // The server refuses this: a new epoch of a master that has been replaced would split its shard.
-            HandoverStep::Give if is_doubtful(source) || is_doubtful(target) => None,
+            HandoverStep::Give if has_replicas => None,
             HandoverStep::Give => {
                 let mut given = false;
                 self.with(source, |brain, now| given = brain.give_slots(slots, to, now).is_ok());
@@ -509,7 +510,7 @@ impl World {
                 given.then_some(HandoverStep::Arrive)
             }
             HandoverStep::Arrive => {
-                if self.nodes[target].cluster.as_ref()?.myself().is_master() {
+                if self.nodes[target].cluster.as_ref()?.myself().is_master() && !has_replicas {
                     self.with(target, |brain, now| {
                         brain.raise_current_epoch(*epoch);
                         brain.take_slots(slots, from, now);
