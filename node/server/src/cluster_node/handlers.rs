@@ -12,6 +12,7 @@ use store::{Databases, Keyspace};
 
 use crate::client::call::Call;
 use crate::core::Core;
+use crate::keyspace::Data;
 use crate::migration::{
     await_emptied, await_other_holder, claim_if_emptied, note_listed_keys, unsynced_before,
 };
@@ -31,15 +32,16 @@ pub const NOT_ON_INGRESS: Error = Error::new(
 const BAD_SLOT: Error = Error::new("ERR Invalid or out of range slot");
 
 /// Key counts of this core, for the cluster state machine.
-struct CoreKeys<'a>(&'a Databases);
+struct CoreKeys<'a>(&'a Data);
 
 impl Keys for CoreKeys<'_> {
     fn total(&self) -> u64 {
-        self.0.sum(Keyspace::len) as u64
+        // Keys that a sibling returns must not find this core reset, or a replica.
+        self.0.keys().sum(Keyspace::len) as u64 + u64::from(self.0.may_get_slots_back())
     }
 
     fn in_slot(&self, slot: Slot) -> u64 {
-        self.0.total_in_slot(slot) as u64
+        self.0.keys().total_in_slot(slot) as u64
     }
 }
 
@@ -209,7 +211,7 @@ fn run_on_cluster(
     {
         writes::invalidate_missing_keys(core, slot);
     }
-    core.cluster.command(words, &CoreKeys(core.data.keys()), client, core.env.bus_now())
+    core.cluster.command(words, &CoreKeys(&core.data), client, core.env.bus_now())
 }
 
 /// Sends SETSLOT to the replicas first, so that the change is not lost if this master fails right after it. Returns

@@ -312,3 +312,15 @@ fn ingress_commands_wait_until_the_barrier_has_passed_the_old_owner() {
     pass(source, target);
     assert!(!target.migration.waits_for_barrier(SLOT));
 }
+
+#[test]
+fn a_core_is_not_empty_while_its_keys_may_come_back() {
+    let Pair { mut source, target, _folder } = Pair::new();
+    source.request(0, "SET b 1");
+    let id = target.cluster.my_id();
+    assert_eq!(source.request(0, &format!("CLUSTER MIGRATESLOTS SLOTSRANGE 0 8191 NODE {id}")), "+OK");
+    assert!(source.data.keys().is_empty() && source.cluster.myself().slots.is_empty());
+    for line in [format!("CLUSTER REPLICATE {id}"), "CLUSTER RESET".into()] {
+        assert!(source.request(0, &line).starts_with("-ERR"), "{line}");
+    }
+}
