@@ -259,7 +259,9 @@ impl World {
             let Some(conn) = self.net.conns.get(&id) else { continue };
             let (from, to) = (conn.ends[1 - end].node, conn.ends[end].node);
             if self.net.passes(self.nodes[from].process, self.nodes[to].process) {
-                held.into_iter().for_each(|parcel| self.post(id, end, parcel));
+                held.iter().for_each(|_| self.post(id, end, Segment::Resent));
+                let queue = self.net.resent.entry((id, end)).or_default();
+                held.into_iter().rev().for_each(|parcel| queue.push_front(parcel));
             } else {
                 self.net.stalled.insert((id, end), held);
             }

@@ -120,6 +120,7 @@ impl World {
     }
 
     pub(crate) fn arrives(&mut self, id: ConnId, end: usize, parcel: Segment) -> Option<usize> {
+        let parcel = self.net.in_order(id, end, parcel);
         let conn = self.net.conns.get_mut(&id)?;
         let (receiver, sender) = (conn.ends[end], conn.ends[1 - end]);
         let hosts = (self.nodes[sender.node].process, self.nodes[receiver.node].process);
@@ -154,6 +155,7 @@ impl World {
             (Segment::Data(bytes), Socket::Trunk(id)) => {
                 self.with_switch(node, |switch, now| switch.handle_data(id, &bytes, now))
             }
+            (Segment::Resent, _) => unreachable!("it is replaced when it arrives"),
             (Segment::Fin, _) => {
                 self.nodes[node].links.remove(&link);
                 if let Some(conn) = self.net.conns.get_mut(&id) {

@@ -4,7 +4,7 @@
 //! A partition delays data until it ends, because the sender's kernel retries. A crashed process sends a FIN to its
 //! peers, a crashed host sends nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use cluster::trunk::TrunkId;
@@ -43,6 +43,8 @@ pub enum Segment {
     Data(Bytes),
     /// The other end has closed the connection.
     Fin,
+    /// The place of a parcel that is sent again after a partition.
+    Resent,
 }
 
 /// A connection. End 0 opened it.
@@ -75,6 +77,8 @@ pub struct Network {
     pub conns: HashMap<ConnId, Box<Conn>>,
     /// Parcels delayed by a partition, by connection and receiving end.
     pub stalled: BTreeMap<(ConnId, usize), Vec<Segment>>,
+    /// The same after the partition, with those that have come since. Each [`Segment::Resent`] stands for one.
+    pub resent: BTreeMap<(ConnId, usize), VecDeque<Segment>>,
     next: ConnId,
     /// `blocked[a][b]`: no data gets from host `a` to host `b`.
     blocked: Vec<Vec<bool>>,
@@ -92,6 +96,7 @@ impl Network {
         Network {
             conns: HashMap::default(),
             stalled: BTreeMap::new(),
+            resent: BTreeMap::new(),
             next: 0,
             blocked: vec![vec![false; hosts]; hosts],
             weather: NORMAL,
@@ -157,6 +162,17 @@ impl Network {
         let conn = self.conns.get_mut(&conn).expect("only open connections carry parcels");
         conn.last_arrival[to] = conn.last_arrival[to].max(at);
         conn.last_arrival[to]
+    }
+
+    /// The parcel that is due when this one arrives. TCP lets none overtake those that are sent again.
+    pub fn in_order(&mut self, id: ConnId, to: usize, parcel: Segment) -> Segment {
+        let Some(queue) = self.resent.get_mut(&(id, to)) else { return parcel };
+        queue.extend(Some(parcel).filter(|parcel| !matches!(parcel, Segment::Resent)));
+        let first = queue.pop_front().expect("an empty queue is removed");
+        if queue.is_empty() {
+            self.resent.remove(&(id, to));
+        }
+        first
     }
 
     /// Whether a parcel for end `to` cannot be delivered now. If so, it is queued behind earlier ones.
