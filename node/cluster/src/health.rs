@@ -55,7 +55,7 @@ pub(crate) struct Health {
     last_in_minority: Option<u64>,
     /// See `stalls`.
     pub(crate) stall_deadline: Option<u64>,
-    pub(crate) awaits_news_until: u64,
+    pub(crate) awaits_news_until: Option<u64>,
     /// All failed masters were found to await an election. Cleared by each failure and each tick.
     pub(crate) elections_expected: bool,
 }
@@ -67,7 +67,7 @@ impl Default for Health {
             first_update: None,
             last_in_minority: None,
             stall_deadline: None,
-            awaits_news_until: 0,
+            awaits_news_until: None,
             elections_expected: false,
         }
     }
@@ -123,7 +123,7 @@ impl Cluster {
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
         }
-        if self.may_lose_slots_to_successor() || master && now < self.health.awaits_news_until {
+        if self.may_lose_slots_to_successor() || master && self.health.awaits_news_until.is_some() {
             state = State::Fail(DownReason::Rejoining);
         }
         if self.in_sync.is_cut_off {

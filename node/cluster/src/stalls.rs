@@ -46,8 +46,9 @@ impl Cluster {
                 "This primary has not run for {} ms, and waits to hear whether a replica has replaced it.",
                 now - self.clock
             ));
-            self.health.awaits_news_until = now + NEWS_MS.min(self.config.node_timeout);
+            self.health.awaits_news_until = Some(now + NEWS_MS.min(self.config.node_timeout));
             self.todo.update_state = true;
         }
+        self.todo.update_state |= self.health.awaits_news_until.take_if(|end| now >= *end).is_some();
     }
 }

@@ -118,8 +118,6 @@ impl EventLoop {
         self.acceptor.update_listeners(core.env.process().listeners(), core.env.index(), &mut self.ring);
         let (has_events, had_messages) = self.handle_completions(core);
         sockets::continue_handshakes(core);
-        // After a slow command, the messages have the requests of all that time.
-        core.notice_stall();
         let has_messages = core.handle_messages() || had_messages;
         if has_messages {
             core.scheduler.sibling_message();
