@@ -50,12 +50,12 @@ impl Cluster {
         if given_up.is_empty() { owned } else { without(&owned, &given_up.bits()) }
     }
 
-    /// Any packet raises the epoch of its sender, but only a heartbeat assigns slots. The new epoch must not cover slots that
-    /// the sender has lost meanwhile: an UPDATE of this node would take them from their owner, which deletes their keys.
-    pub(crate) fn limit_new_epoch_to_claims(&mut self, sender: NodeIndex, header: &Header) {
-        if header.master.is_none() && header.config_epoch > self.nodes[sender].config_epoch {
-            for slot in slots_of(&without(&self.claims_of(sender), header.slots)) {
-                self.handle_missing_claim(sender, header.config_epoch, slot);
+    /// Any packet of a master raises its epoch, and so can one of its replica. But only its own heartbeat assigns slots. The new epoch
+    /// must not cover slots that it has lost meanwhile: an UPDATE of this node would take them from their owner, which deletes their keys.
+    pub(crate) fn limit_new_epoch_to_claims(&mut self, master: NodeIndex, header: &Header) {
+        if header.config_epoch > self.nodes[master].config_epoch {
+            for slot in slots_of(&without(&self.claims_of(master), header.slots)) {
+                self.handle_missing_claim(master, header.config_epoch, slot);
             }
         }
     }
@@ -304,8 +304,11 @@ impl Cluster {
     pub(crate) fn oldest_contact(&self) -> Option<u64> {
         let others = self.nodes.iter().filter(|(i, node)| *i != self.me && !node.in_handshake());
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
-        // A master that was replaced keeps the slots that it had stopped claiming.
-        let replaced = gone.iter().all(|node| !node.serves_slots() || self.has_successor(node));
+        // A master that was replaced keeps the slots that it had stopped claiming. It keeps all until its successor is heard.
+        let has_slots = |node: &Node| {
+            node.serves_slots() || node.replicas.iter().any(|replica| !self.nodes[*replica].slots.is_empty())
+        };
+        let replaced = gone.iter().all(|node| !has_slots(node) || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
     }
 
@@ -330,14 +333,9 @@ impl Cluster {
             || self.is_overtaken(claimer, epoch);
         if emptied {
             // A replaced master would be overtaken later, and lose what it has imported as an empty master meanwhile.
-            let has_overtaken = |(index, node): &(NodeIndex, &Node)| {
-                node.serves_slots() && self.is_overtaken(*index, node.config_epoch)
-            };
-            let successor = self.nodes.iter().filter(has_overtaken).max_by_key(|(_, node)| node.config_epoch);
-            let claimer = match successor {
-                Some((successor, _)) if !self.same_shard(claimer, self.me) => successor,
-                _ => claimer,
-            };
+            let has_overtaken = |node: &NodeIndex| self.is_overtaken(*node, self.nodes[*node].config_epoch);
+            let successor = self.newer_master().filter(|_| !self.same_shard(claimer, self.me));
+            let claimer = successor.filter(has_overtaken).unwrap_or(claimer);
             let same_shard = self.same_shard(claimer, self.me);
             let label = self.nodes[claimer].label();
             let shard = self.nodes[claimer].shard_id;
@@ -359,6 +357,14 @@ impl Cluster {
         if !taken.from_me.is_empty() && self.myself().is_master() {
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }
+    }
+
+    /// The newest master of this shard that has slots, if it is newer than this node or its master.
+    pub(crate) fn newer_master(&self) -> Option<NodeIndex> {
+        let masters =
+            self.nodes.iter().filter(|(index, node)| node.serves_slots() && self.same_shard(*index, self.me));
+        let (newest, node) = masters.max_by_key(|(_, node)| node.config_epoch)?;
+        (node.config_epoch > self.node_epoch(self.me)).then_some(newest)
     }
 
     /// Whether `claimer` is a newer master of this node's shard than the current one, which has no slots left. This

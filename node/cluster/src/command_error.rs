@@ -41,6 +41,8 @@ pub enum CommandError {
     SourceUnheard(Slot),
     /// SETSLOT MIGRATING or IMPORTING with another master of this shard.
     TargetInMyShard,
+    /// SETSLOT IMPORTING on the older of two masters of a shard.
+    Replaced,
     /// SETSLOT sent to a replica.
     SetSlotOnReplica,
     /// SETSLOT with an unknown action or too few arguments.
@@ -119,6 +121,7 @@ impl fmt::Display for CommandError {
                 f,
                 "ERR Can't assign hashslot {slot} to a different node while I still hold keys for this hash slot."
             ),
+            E::Replaced => f.write_str("ERR This shard has a newer primary. Move the slot to that node"),
             E::TargetInMyShard => {
                 f.write_str("ERR Both nodes are in one shard. Move the slot with CLUSTER MIGRATESLOTS")
             }

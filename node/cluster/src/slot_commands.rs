@@ -152,6 +152,10 @@ impl Cluster {
         if !matches!(action, SetSlot::Node(_)) && !from_master && self.same_shard(other, self.me) {
             return Err(CommandError::TargetInMyShard);
         }
+        // It follows that master as soon as it has lost its last slot.
+        if matches!(action, SetSlot::Importing(_)) && !from_master && self.newer_master().is_some() {
+            return Err(CommandError::Replaced);
+        }
         if matches!(action, SetSlot::Node(_)) && mine && other != self.me && keys_in_slot > 0 {
             return Err(CommandError::SlotHasKeys(slot));
         }

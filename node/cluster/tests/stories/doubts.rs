@@ -1,10 +1,10 @@
 //! Slots in doubt stay with the nodes that have their keys.
 
 use base::Slot;
-use cluster::{MoveNote, Stored};
+use cluster::{Config, MoveNote, NoFailover, SlotSet, Stored, wire};
 
-use crate::kit::Net;
-use crate::moves::{first_slot, grant_and_take, is_served_by};
+use crate::kit::{Net, config};
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 use crate::moves_and_failovers::{SOURCE_REPLICA, tell};
 
 /// While this node is silent, no doubt lapses.
@@ -61,4 +61,50 @@ fn keys_of_a_slot_that_another_shard_doubts_stay_unsettled_after_a_restart() {
     net.kill(2);
     net.restart(2);
     assert!(net.nodes[2].unowned_slots(&[slot].into_iter().collect(), 0).has_unconfirmed);
+}
+
+#[test]
+fn an_epoch_that_a_replica_reports_does_not_cover_the_slots_that_its_master_has_lost() {
+    const OBSERVER: usize = 8;
+    let mut net = Net::cluster(5, 5);
+    let [slot] = first_slot(&net, 0);
+    net.kill(0);
+    net.advance(1500);
+    net.kill(OBSERVER);
+    grant_and_take(&mut net, &[slot], SOURCE_REPLICA, 2);
+    net.advance(1000);
+    net.with(SOURCE_REPLICA, |node, now| node.end_grant(&[slot], now));
+    net.apart = [[2, SOURCE_REPLICA], [2, 0]].into();
+    net.command(SOURCE_REPLICA, "bumpepoch").unwrap();
+    net.restart(0);
+    net.advance(500);
+    // It hears of the new epoch only from the former master.
+    net.apart.extend([[OBSERVER, SOURCE_REPLICA], [OBSERVER, 2]]);
+    net.restart(OBSERVER);
+    net.advance(500);
+    net.apart.remove(&[OBSERVER, 2]);
+    net.reset_links(OBSERVER);
+    net.advance(1000);
+    assert!(net.nodes[2].serves(slot) && !has_deleted(&net, 2, slot));
+}
+
+#[test]
+fn an_import_does_not_end_while_the_successor_of_its_source_is_unheard() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], source) = (first_slot(&net, 0), net.id(0));
+    net.with(2, |node, now| node.set_config(Config { require_full_coverage: false, ..config(2) }, now));
+    net.ok(2, &format!("setslot {slot} importing {source}"));
+    net.with(0, |node, now| {
+        node.set_config(Config { replica_no_failover: NoFailover::Yes, ..config(0) }, now)
+    });
+    let sent = net.last_sent[&0].clone();
+    let Ok(wire::Packet::Full(header, body)) = wire::decode(&sent) else { panic!("no full packet") };
+    // As the source says between the loss of this slot and that of its last one.
+    let rest = SlotSet::from_iter(net.nodes[0].myself().slots.iter().skip(1)).bits();
+    net.deliver(0, 2, &wire::encode(&wire::Packet::Full(wire::Header { slots: &rest, ..header }, body)));
+    net.apart = [[2, SOURCE_REPLICA]].into();
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.kill(SOURCE_REPLICA);
+    net.advance(10_000);
+    assert!(!net.nodes[2].serves(slot));
 }

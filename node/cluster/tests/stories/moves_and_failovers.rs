@@ -52,6 +52,19 @@ fn keys_do_not_move_one_by_one_between_two_masters_of_a_shard() {
 }
 
 #[test]
+fn the_older_of_two_masters_of_a_shard_begins_no_import() {
+    let (net, _) = cluster();
+    let [slot] = first_slot(&net, 1);
+    let shards = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
+    let answers = [0, 2].map(|i| {
+        let text = net.nodes[i].nodes_conf().replace(&shards[1], &shards[0]);
+        let node = Cluster::load(&text, config(i), Random::from_number(1), net.now).unwrap();
+        node.check_set_slot(slot, SetSlot::Importing(net.id(1)), 0, false)
+    });
+    assert_eq!(answers, [Err(CommandError::Replaced), Ok(())]);
+}
+
+#[test]
 fn the_successor_of_a_target_takes_a_slot_whose_claim_only_the_source_has_heard() {
     let (mut net, slot) = prepared();
     net.silent.insert(2);
