@@ -377,6 +377,8 @@ marks! {
     StalledMasterAwaitsNews,
     /// The master of a group stops serving, because its first core has not run for the node timeout.
     GroupStopsForItsFirstCore,
+    /// A member of a group learns the port of another's ingress from an answer, before that one has pinged it.
+    MemberAnswersWithItsIngress,
     /// A node takes over from a restarted master to which it has never been connected.
     UnlinkedReplicaTakesOver,
     /// A master and its replica have both restarted, and only the replica has found data.

@@ -6,6 +6,8 @@
 
 use std::net::IpAddr;
 
+use base::probe::{self, Mark};
+
 use crate::command_error::CommandError;
 use crate::effects::Save;
 use crate::links::LinkId;
@@ -96,10 +98,16 @@ impl Cluster {
         else {
             return true;
         };
-        if self.nodes[node].in_handshake() {
-            return self.complete_handshake(node, id, header, now);
+        if self.nodes[node].in_handshake() && !self.complete_handshake(node, id, header, now) {
+            return false;
         }
         if self.nodes[node].id == header.sender {
+            // A member is met at the port of its first core, which would feed a replica only the keys of that core.
+            if self.config.is_group && self.nodes[node].main_port(self.config.tls_cluster) != header.port {
+                probe::mark(Mark::MemberAnswersWithItsIngress);
+                self.set_ports(node, header);
+                self.todo.request_save(Save::Soon);
+            }
             return true;
         }
         // Another node uses this address now.

@@ -123,6 +123,14 @@ fn a_running_process_grows_into_a_group_and_survives_its_master() {
 }
 
 #[test]
+fn a_member_cannot_copy_a_single_core() {
+    let master = Member::start(2, "--bootstrap yes");
+    master.order("GROUP CREATE", "+OK");
+    master.await_lead();
+    master.order(&format!("REPLCONF capa member:{};PSYNC ? -1", "a".repeat(40)), "-NOMASTERLINK A member");
+}
+
+#[test]
 fn founding_a_group_releases_the_replies_that_its_cores_hold() {
     let member = Member::start(2, "--bootstrap yes --synchronous-replication no");
     let mut client = login(member.ingress);

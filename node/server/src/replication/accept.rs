@@ -39,6 +39,9 @@ const FAILING_OVER: Error = Error::new("NOMASTERLINK Can't SYNC while failing ov
 /// The keys of one core would replace those of all.
 const OWN_PROCESS: Error = Error::new("NOMASTERLINK Can't SYNC with a port of the same process");
 
+/// The member would take the keys of one core for all.
+const NOT_INGRESS: Error = Error::new("NOMASTERLINK A member of the group must SYNC with the ingress");
+
 const NOT_WHOLE: Error = Error::new(
     "ERR SYNC and PSYNC on the ingress need a process whose cores are masters and serve all slots. In a cluster, use \
      the port of each core",
@@ -125,6 +128,9 @@ fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scop
     }
     if !core.group.may_feed(replica.is_member) {
         return Err(NOT_LEADING);
+    }
+    if replica.is_member && !client.is_ingress() {
+        return Err(NOT_INGRESS);
     }
     // Each core has all functions, but only its own keys.
     let wants_all = client.is_ingress() && !(replica.filter.no_keys && replica.snapshot_only);
