@@ -46,7 +46,8 @@ impl Core {
         }
     }
 
-    /// Stops serving if this core has not run for so long that it may have been replaced.
+    /// Stops serving if this core has not run for so long that it may have been replaced. Called wherever a slow command
+    /// can have run, and further requests can follow.
     #[inline]
     pub(super) fn notice_stall(&mut self) {
         if self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline) {

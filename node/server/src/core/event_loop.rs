@@ -126,6 +126,7 @@ impl EventLoop {
             moves::send_leaving(core, &mut self.ring);
         }
         core.attend_to_coordinator(Core::handle_messages);
+        core.notice_stall();
         core.resume_script();
         core.run_postponed();
         search::advance(core);
