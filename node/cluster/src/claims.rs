@@ -50,12 +50,12 @@ impl Cluster {
         if given_up.is_empty() { owned } else { without(&owned, &given_up.bits()) }
     }
 
-    /// Any packet of a master raises its epoch, and so can one of its replica. But only its own heartbeat assigns slots. The new epoch
-    /// must not cover slots that it has lost meanwhile: an UPDATE of this node would take them from their owner, which deletes their keys.
-    pub(crate) fn limit_new_epoch_to_claims(&mut self, master: NodeIndex, header: &Header) {
-        if header.config_epoch > self.nodes[master].config_epoch {
-            for slot in slots_of(&without(&self.claims_of(master), header.slots)) {
-                self.handle_missing_claim(master, header.config_epoch, slot);
+    /// Any packet raises the epoch of its sender, but only a heartbeat assigns slots. The new epoch must not cover slots that
+    /// the sender has lost meanwhile: an UPDATE of this node would take them from their owner, which deletes their keys.
+    pub(crate) fn limit_new_epoch_to_claims(&mut self, sender: NodeIndex, header: &Header) {
+        if header.master.is_none() && header.config_epoch > self.nodes[sender].config_epoch {
+            for slot in slots_of(&without(&self.claims_of(sender), header.slots)) {
+                self.handle_missing_claim(sender, header.config_epoch, slot);
             }
         }
     }
@@ -306,7 +306,8 @@ impl Cluster {
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
         // A master that was replaced keeps the slots that it had stopped claiming. It keeps all until its successor is heard.
         let has_slots = |node: &Node| {
-            node.serves_slots() || node.replicas.iter().any(|replica| !self.nodes[*replica].slots.is_empty())
+            node.serves_slots()
+                || node.replicas.iter().any(|replica| slots_of(&self.claims_of(*replica)).next().is_some())
         };
         let replaced = gone.iter().all(|node| !has_slots(node) || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))

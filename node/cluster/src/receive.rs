@@ -48,9 +48,7 @@ impl Cluster {
         if let Some(sender) = sender {
             self.note_absence(now);
             if !matches!(body, Body::Heartbeat(_)) {
-                if header.master.is_none() {
-                    self.limit_new_epoch_to_claims(sender, &header);
-                }
+                self.limit_new_epoch_to_claims(sender, &header);
                 self.prolong_contested_imports(sender, &header, now);
             }
             self.update_sender(sender, via, &header, now);

@@ -44,7 +44,7 @@ impl Cluster {
         // A new member of a group is in the shard from its start.
         let is_new = self.config.is_group && self.nodes[sender].config_epoch == 0;
         if self.nodes[sender].is_master() && !is_new {
-            self.master_turned_replica(sender, master, header);
+            self.master_turned_replica(sender, master, header.config_epoch);
         }
         let flags = &mut self.nodes[sender].flags;
         if !flags.has(Flags::REPLICA) {
@@ -103,8 +103,8 @@ impl Cluster {
     }
 
     /// Handles a master that became a replica: after a failover within its shard, or by joining another shard.
-    fn master_turned_replica(&mut self, sender: NodeIndex, master: Option<NodeIndex>, header: &Header) {
-        let (label, epoch) = (self.nodes[sender].label(), header.config_epoch);
+    fn master_turned_replica(&mut self, sender: NodeIndex, master: Option<NodeIndex>, epoch: u64) {
+        let label = self.nodes[sender].label();
         let Some(master) = master.filter(|master| self.same_shard(*master, sender)) else {
             let shard = self.nodes[sender].shard_id;
             let slots = self.release_slots_of(sender);
@@ -120,8 +120,9 @@ impl Cluster {
             return; // Only an election or an operator can make this node a master.
         }
         self.promotion_reported(master);
-        if self.nodes[master].config_epoch < epoch && master != self.me {
-            self.limit_new_epoch_to_claims(master, header);
+        // It may have lost some of its known slots since, which this epoch must not cover.
+        if self.nodes[master].config_epoch < epoch && master != self.me && self.nodes[master].slots.is_empty()
+        {
             self.nodes[master].config_epoch = epoch;
         }
         self.log_routine(format!(

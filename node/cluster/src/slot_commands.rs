@@ -152,8 +152,9 @@ impl Cluster {
         if !matches!(action, SetSlot::Node(_)) && !from_master && self.same_shard(other, self.me) {
             return Err(CommandError::TargetInMyShard);
         }
-        // It follows that master as soon as it has lost its last slot.
-        if matches!(action, SetSlot::Importing(_)) && !from_master && self.newer_master().is_some() {
+        // It follows that master as soon as it has lost its last slot. Redis keeps its shard ID in a reset, and is no successor then.
+        let is_replaced = || self.newer_master().is_some_and(|master| self.nodes[master].may_be_ringmaster());
+        if matches!(action, SetSlot::Importing(_)) && !from_master && is_replaced() {
             return Err(CommandError::Replaced);
         }
         if matches!(action, SetSlot::Node(_)) && mine && other != self.me && keys_in_slot > 0 {
