@@ -257,6 +257,7 @@ pub(super) fn admit_frame(
     let route = core.route(command, args, header.db, header.slot, route_flags);
     // It waits here until the replicas know that its key has left.
     let is_leaving = matches!(route, Route::Ask(_))
+        && core.migration.holds_writes_in(header.slot)
         && core.migration.holds_command(Some(header.slot), command, args, || flags);
     // Its slot has begun to move since it was sent. It takes the lock, and finds its keys on both cores.
     let follows_keys = || {

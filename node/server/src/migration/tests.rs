@@ -10,6 +10,7 @@ use super::*;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::core::testing::TestFolder;
+use crate::process::listeners::ListenerKind;
 
 /// The slot of the hash tag `{b}`, which the first core serves.
 const SLOT: Slot = Slot::new(3300).unwrap();
@@ -323,4 +324,17 @@ fn a_core_is_not_empty_while_its_keys_may_come_back() {
     for line in [format!("CLUSTER REPLICATE {id}"), "CLUSTER RESET".into()] {
         assert!(source.request(0, &line).starts_with("-ERR"), "{line}");
     }
+}
+
+#[test]
+fn a_script_does_not_create_a_key_that_has_left_while_another_slot_is_held() {
+    let Pair { mut source, mut target, _folder } = Pair::new();
+    let id = target.cluster.my_id();
+    assert_eq!(source.request(0, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {id}")), "+OK");
+    source.migration.migrate.migrating_keys.block_writes(Slot::ZERO);
+    let client = target.connect_to(ListenerKind::Ingress);
+    assert_eq!(target.request_words(client, &["EVAL", "return redis.call('INCR', KEYS[1])", "1", "b"]), "");
+    target.mesh.send_early();
+    assert!(source.handle_messages());
+    assert!(source.data.keys().is_empty());
 }
