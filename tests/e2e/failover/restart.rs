@@ -8,7 +8,7 @@ use kit::{Client, Value, ringmaster, wait_until};
 
 use super::{Trio, ask, is_master, pair};
 use crate::nodes::Implementation::{Ours, Valkey};
-use crate::nodes::cluster;
+use crate::nodes::{attach, cluster};
 
 /// An application that counts on all shards until its input ends. Any error or wrong count ends it.
 struct Application(Child);
@@ -259,6 +259,33 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
     wait_until("the replica has taken over", || is_master(replicas[0].port));
     writers.iter_mut().for_each(|writer| writer.send(b"INCR b\r\n"));
     masters[0].thaw();
+    for reply in writers.iter_mut().filter_map(Client::read) {
+        assert!(matches!(reply, Value::Error(_)), "{reply}");
+    }
+}
+
+#[test]
+fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
+    let ingress = kit::free_ports(1);
+    let options = format!("--bootstrap yes --ingress-port {ingress} --cluster-node-timeout 2000");
+    let master = ringmaster(3, &[&Vec::from_iter(options.split(' '))[..], &super::QUICK_SYNC].concat());
+    let replica = ringmaster(1, &[]);
+    attach(&replica, &master);
+    wait_until("the master knows its replica", || ask(master.port, "CLUSTER NODES").contains("slave"));
+    wait_until("the replica is up", || ask(replica.port, "CLUSTER INFO").contains("cluster_state:ok"));
+    let mut writers = [(); 12].map(|()| Client::connect(ingress));
+    // Both keys are on the first core, in different slots.
+    let lines = ["MSET b 1 f 1", "RENAME b f"];
+    writers.iter_mut().for_each(|writer| assert_eq!(writer.line(lines[0]).text(), "OK"));
+    master.freeze();
+    wait_until("the node timeout has passed", || {
+        ask(replica.port, "CLUSTER NODES").matches("fail").count() == 3
+    });
+    assert_eq!(ask(replica.port, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    for (writer, line) in writers.iter_mut().zip(lines.iter().cycle()) {
+        writer.send(format!("{line}\r\n").as_bytes());
+    }
+    master.thaw();
     for reply in writers.iter_mut().filter_map(Client::read) {
         assert!(matches!(reply, Value::Error(_)), "{reply}");
     }

@@ -103,12 +103,13 @@ impl EventLoop {
         let core = &mut *core.borrow_mut();
         let (start, commands) = (TscInstant::now(), core.telemetry.commands_processed());
         core.update_clock();
+        // The siblings trust the gate of a core that is not late.
+        core.notice_stall();
         beat(core, Duration::ZERO);
         core.scheduler.begin_iteration(start, &core.env, commands);
         core.clients.resume_yielded();
         core.end_pause();
         permissions::update_users(core);
-        core.notice_stall();
         if core.cluster.has_effects() {
             // No command may run between a decision of the cluster state machine and its consequences.
             core.cluster_changed();

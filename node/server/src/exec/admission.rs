@@ -126,7 +126,11 @@ fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
 fn is_doubtful(core: &Core, flags: Flags) -> bool {
     match core.cluster.config().synchronous {
         true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
-        false => core.cluster.may_be_stale() && flags & table::WRITE != 0,
+        // A coordinator can visit a core that has yet to wake up from a stall.
+        false => {
+            let has_stalled = || core.cluster.stall_deadline().is_some_and(|at| core.env.steady_ms() > at);
+            flags & table::WRITE != 0 && (core.cluster.may_be_stale() || has_stalled())
+        }
     }
 }
 

@@ -183,20 +183,21 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     })
 }
 
-/// Prepares pieces for their ticket, if they get one.
+/// Prepares pieces for their ticket, if they get one, and keeps writes from a core that is stuck.
 fn prepare_logs(core: &mut Core, all: &mut Pieces) -> Result<(), Refusal> {
     all.has_stream = core.shared.replication.has_backlog();
-    if all.pieces.len() < 2 || !all.has_stream && !core.env.config().persistence.appendonly {
-        return Ok(());
-    }
+    let has_ticket = all.pieces.len() > 1 && (all.has_stream || core.env.config().persistence.appendonly);
     // With a share of its own, a core holds the messages for its subscribers until the writes are logged.
-    if !all.slots.is_empty() && all.pieces.iter().any(|piece| piece.needs == Admits::Writes) {
+    if has_ticket && !all.slots.is_empty() && all.pieces.iter().any(|piece| piece.needs == Admits::Writes) {
         let messengers = all.pieces.iter_mut().filter(|piece| piece.needs == Admits::Messages);
         messengers.for_each(|piece| piece.needs = Admits::Writes);
     }
-    // The logs of the other cores would wait for a core that is stuck, and with them all their replies.
-    let (now_ms, pulses) = (core.env.bus_now(), core.mesh.pulses());
+    // The logs of the other cores would wait for a core that is stuck, and with them all their replies. In a cluster, it may
+    // have been replaced by the time it runs its piece.
+    let now_ms = if has_ticket { core.env.bus_now() } else { core.env.steady_ms() };
+    let pulses = core.mesh.pulses();
     let is_stuck = pulses.is_any_late(now_ms)
+        && (has_ticket || core.cluster.has_peers())
         && all.pieces.iter().any(|piece| piece.needs == Admits::Writes && pulses.is_late(piece.core, now_ms));
     if is_stuck { Err(Refusal::Closed) } else { Ok(()) }
 }
