@@ -86,10 +86,11 @@ fn slots_from_a_sibling_are_compacted_without_a_second_copy() {
     assert_eq!(source.line(&order), Value::ok());
     wait_until("the slot has moved", || target.line("EXISTS {b}0") == Value::Integer(1));
     client.lines((0..100_000).step_by(4).map(|n| format!("DEL {{b}}{n}")));
+    // The cron of the source finds them.
+    wait_until("the deleted keys count as waste", || waste(&mut client) > empty + 20 * MIB);
     // An idle core can sleep for as long as several passes take.
     assert_eq!(source.line("DEBUG PAUSE-CRON 1"), Value::ok());
     let peak = memory_of(server.pid(), "VmHWM");
-    wait_until("the deleted keys count as waste", || waste(&mut client) > empty + 20 * MIB);
     assert_eq!(client.line("CONFIG SET activedefrag yes active-defrag-cycle-min 25"), Value::ok());
     wait_until("the memory is back", || waste(&mut client) < empty + 10 * MIB);
     let new_peak = memory_of(server.pid(), "VmHWM");
