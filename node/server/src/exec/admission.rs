@@ -12,6 +12,7 @@ use commands::table::{CommandRef, Flags, Run, ServerCommand};
 use commands::{Args, CommandResult, Error, table};
 
 use crate::client::connection::Client;
+use crate::client::pause::MAY_WRITE;
 use crate::client::subscriber_rules::subscriber_forbids;
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::permissions;
@@ -129,7 +130,8 @@ fn is_doubtful(core: &Core, flags: Flags) -> bool {
         // A coordinator can visit a core that has yet to wake up from a stall.
         false => {
             let has_stalled = || core.cluster.stall_deadline().is_some_and(|at| core.env.steady_ms() > at);
-            flags & table::WRITE != 0 && (core.cluster.may_be_stale() || has_stalled())
+            flags & table::WRITE != 0 && core.cluster.may_be_stale()
+                || flags & MAY_WRITE != 0 && has_stalled()
         }
     }
 }
