@@ -6,6 +6,7 @@
 use base::Slot;
 use base::probe::{self, Mark};
 use cluster::{NodeIndex, Owner};
+use commands::table::{CrossCore, Lend};
 use commands::{Args, Origin, table};
 
 use crate::blocking::unblock::cancel_blocked;
@@ -66,8 +67,10 @@ pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
 /// Sends a wait after its keys if MIGRATE has taken them to a sibling, or redirects it. Returns whether it is gone.
 pub(super) fn follow_migrated_keys(core: &mut Core, session: SessionId, slot: Slot, args: &Args<'_>) -> bool {
     let Some(wait) = core.blocked.get(session) else { return false };
-    // Other commands can wait without their keys until the slot has moved. This one would report that its group is gone.
-    let needs_keys = wait.is_xreadgroup() && core.cluster.migrating_to(slot).is_some();
+    // Other commands can wait without their keys until the slot has moved. XREADGROUP would report that its group is
+    // gone, and a move would create its destination again.
+    let is_move = wait.command.cross_core == CrossCore::Lend(Lend::Move);
+    let needs_keys = (wait.is_xreadgroup() || is_move) && core.cluster.migrating_to(slot).is_some();
     match core.route(wait.command, args, wait.context.db, slot, RouteFlags::default()) {
         Route::Ask(node) if pass_wait(core, session, node) => true,
         route @ (Route::Ask(_) | Route::Refuse(_)) if needs_keys => {

@@ -1,7 +1,7 @@
 //! Decides where a request or a transaction runs, and whether that core may take it now.
 
 use base::Slot;
-use commands::table::CommandRef;
+use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Args, Error, table};
 use store::DbIndex;
 
@@ -151,8 +151,16 @@ fn route_transaction(
     exec: CommandRef,
     slot: Slot,
 ) -> Result<(), Obstacle> {
-    let writes = transaction.queue().iter().find(|q| q.command.has(commands::table::WRITE));
-    let sample = writes.or(transaction.queue().first()).map_or(exec, |queued| queued.command);
+    let commands = || transaction.queue().iter().map(|queued| queued.command);
+    // Messages and MIGRATE run here whether or not the keys have left, so they cannot stand for other commands.
+    let others = || {
+        commands()
+            .filter(|row| !row.has(table::PUBSUB) && !matches!(row.run, Run::Server(ServerCommand::Migrate)))
+    };
+    let writes = others().find(|row| row.has(table::WRITE));
+    let sample = writes.or_else(|| others().find(|row| !row.keys.is_empty()));
+    let sample =
+        sample.or_else(|| commands().find(|row| row.has(table::WRITE))).or(commands().next()).unwrap_or(exec);
     let route_flags = RouteFlags {
         asking: client.is_asking(),
         readonly: client.is_readonly(),
@@ -160,7 +168,7 @@ fn route_transaction(
         ..RouteFlags::default()
     };
     let presence = || present_keys(&core.data, transaction, slot);
-    match route::route(&core.cluster, sample.command, slot, route_flags, presence) {
+    match route::route(&core.cluster, &sample, slot, route_flags, presence) {
         Route::Here => Ok(()),
         Route::Ask(_) if transaction.has_writes() && core.migration.holds_writes_in(slot) => {
             Err(Obstacle::Later)

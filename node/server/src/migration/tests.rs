@@ -338,3 +338,30 @@ fn a_script_does_not_create_a_key_that_has_left_while_another_slot_is_held() {
     assert!(source.handle_messages());
     assert!(source.data.keys().is_empty());
 }
+
+#[test]
+fn a_message_does_not_hide_from_exec_that_a_key_has_left() {
+    let Pair { mut source, target, _folder } = Pair::new();
+    let (client, id) = (source.connect(), target.cluster.my_id());
+    source.request(0, "SET b 1");
+    source.request(0, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {id}"));
+    source.request(client, "MULTI");
+    source.request(client, "PUBLISH channel x");
+    let script = ["EVAL", "return redis.call('INCR', KEYS[1])", "1", "b"];
+    assert_eq!(source.request_words(client, &script), "+QUEUED");
+    assert_eq!(source.request(0, "DEL b"), ":1");
+    assert!(source.request(client, "EXEC").starts_with("-ASK"));
+}
+
+#[test]
+fn a_blocked_move_does_not_create_a_destination_that_may_have_left() {
+    let Pair { mut source, target, _folder } = Pair::new();
+    let (waiter, id) = (source.connect(), target.cluster.my_id());
+    assert_eq!(source.request(waiter, "BLMOVE {b}from {b}to LEFT LEFT 0"), "");
+    source.request(0, "SET {b}from text");
+    source.request(0, &format!("CLUSTER SETSLOT {SLOT} MIGRATING {id}"));
+    ["MULTI", "DEL {b}from", "LPUSH {b}from x"].into_iter().for_each(|line| _ = source.request(0, line));
+    assert_eq!(source.request(0, "EXEC"), "*2 :1 :1");
+    assert!(source.output(waiter).starts_with("-TRYAGAIN"));
+    assert_eq!(source.request(0, "LLEN {b}from"), ":1");
+}
