@@ -8,7 +8,7 @@ use kit::{Client, Value, ringmaster, wait_until};
 
 use super::{Trio, ask, is_master, pair};
 use crate::nodes::Implementation::{Ours, Valkey};
-use crate::nodes::{attach, cluster};
+use crate::nodes::cluster;
 
 /// An application that counts on all shards until its input ends. Any error or wrong count ends it.
 struct Application(Child);
@@ -270,12 +270,16 @@ fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
     let options = format!("--bootstrap yes --ingress-port {ingress} --cluster-node-timeout 2000");
     let master = ringmaster(3, &[&Vec::from_iter(options.split(' '))[..], &super::QUICK_SYNC].concat());
     let replica = ringmaster(1, &[]);
-    attach(&replica, &master);
-    wait_until("the master knows its replica", || ask(master.port, "CLUSTER NODES").contains("slave"));
+    // The last core tends to wake up last.
+    let last = master.port + 2;
+    ask(replica.port, &format!("CLUSTER MEET 127.0.0.1 {last}"));
+    let order = format!("CLUSTER REPLICATE {}", ask(last, "CLUSTER MYID"));
+    wait_until("the replica knows its master", || ask(replica.port, &order) == "OK");
+    wait_until("the master knows its replica", || ask(last, "CLUSTER NODES").contains("slave"));
     wait_until("the replica is up", || ask(replica.port, "CLUSTER INFO").contains("cluster_state:ok"));
     let mut writers = [(); 12].map(|()| Client::connect(ingress));
-    // Both keys are on the first core, in different slots.
-    let lines = ["MSET b 1 f 1", "RENAME b f"];
+    // Both keys are on that core, in different slots.
+    let lines = ["MSET a 1 d 1", "SUNIONSTORE a x"];
     writers.iter_mut().for_each(|writer| assert_eq!(writer.line(lines[0]).text(), "OK"));
     master.freeze();
     wait_until("the node timeout has passed", || {
