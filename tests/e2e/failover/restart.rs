@@ -269,7 +269,7 @@ fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
     let ingress = kit::free_ports(1);
     let options = format!("--bootstrap yes --ingress-port {ingress} --cluster-node-timeout 2000");
     let master = ringmaster(3, &[&Vec::from_iter(options.split(' '))[..], &super::QUICK_SYNC].concat());
-    let replica = ringmaster(1, &[]);
+    let replica = ringmaster(1, &["--cluster-node-timeout", "4000"]);
     // The last core tends to wake up last.
     let last = master.port + 2;
     ask(replica.port, &format!("CLUSTER MEET 127.0.0.1 {last}"));
