@@ -306,8 +306,7 @@ impl Cluster {
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
         // A master that was replaced keeps the slots that it had stopped claiming. It keeps all until its successor is heard.
         let has_slots = |node: &Node| {
-            node.serves_slots()
-                || node.replicas.iter().any(|replica| slots_of(&self.claims_of(*replica)).next().is_some())
+            node.serves_slots() || node.replicas.iter().any(|replica| !self.nodes[*replica].slots.is_empty())
         };
         let replaced = gone.iter().all(|node| !has_slots(node) || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))

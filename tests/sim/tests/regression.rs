@@ -120,6 +120,12 @@ fn a_new_replica_inherits_the_open_grants_of_its_master() {
     check_moves(478, Options { masters: 4, replicas: 1, ..Options::of_seed(478) });
 }
 
+/// With `--small`. An import ended without its keys, because the failed successor of its source had never been heard.
+#[test]
+fn an_import_waits_for_the_successor_of_its_source() {
+    check_moves(9_010_259, Options { masters: 5, replicas: 1, ..Options::of_seed(9_010_259) });
+}
+
 /// With `--small`. A node learned a master's new epoch without a heartbeat, and announced it with that master's old slots.
 #[test]
 fn a_new_epoch_does_not_cover_lost_slots() {
