@@ -304,7 +304,8 @@ impl Cluster {
     pub(crate) fn oldest_contact(&self) -> Option<u64> {
         let others = self.nodes.iter().filter(|(i, node)| *i != self.me && !node.in_handshake());
         let (gone, here): (Vec<_>, Vec<_>) = others.map(|(_, node)| node).partition(|node| node.is_failed());
-        // A master that was replaced keeps the slots that it had stopped claiming. It keeps all until its successor is heard.
+        // A master that was replaced keeps the slots that it had stopped claiming. It also keeps the others until this node
+        // has heard the claims of its successor.
         let has_slots = |node: &Node| {
             node.serves_slots() || node.replicas.iter().any(|replica| !self.nodes[*replica].slots.is_empty())
         };

@@ -120,7 +120,7 @@ impl Cluster {
             return; // Only an election or an operator can make this node a master.
         }
         self.promotion_reported(master);
-        // It may have lost some of its known slots since, which this epoch must not cover.
+        // A master with known slots may have lost some of them since. This epoch must not renew its claim to those.
         if self.nodes[master].config_epoch < epoch && master != self.me && self.nodes[master].slots.is_empty()
         {
             self.nodes[master].config_epoch = epoch;

@@ -152,7 +152,8 @@ impl Cluster {
         if !matches!(action, SetSlot::Node(_)) && !from_master && self.same_shard(other, self.me) {
             return Err(CommandError::TargetInMyShard);
         }
-        // It follows that master as soon as it has lost its last slot. Redis keeps its shard ID in a reset, and is no successor then.
+        // When this node loses its last slot, it becomes a replica of the newer master and drops the imported keys.
+        // A Redis node does not count, because it keeps its shard ID after CLUSTER RESET.
         let is_replaced = || self.newer_master().is_some_and(|master| self.nodes[master].may_be_ringmaster());
         if matches!(action, SetSlot::Importing(_)) && !from_master && is_replaced() {
             return Err(CommandError::Replaced);

@@ -22,8 +22,8 @@ impl Cluster {
         }
     }
 
-    /// From when on a replica may have replaced this master, if it handles no event until then. After that time, call
-    /// [`Cluster::tick`] before any command.
+    /// If this master handles no event until this time, a replica may replace it. After that time, call [`Cluster::tick`]
+    /// before any command.
     #[inline]
     pub fn stall_deadline(&self) -> Option<u64> {
         self.health.stall_deadline
