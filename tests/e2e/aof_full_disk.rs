@@ -182,9 +182,14 @@ fn a_rewrite_completes_a_move_whose_last_write_to_the_old_disk_has_failed() {
     expect(&mut client, "CONFIG SET rdb-key-save-delay 0;MULTI;SET b 1", "+QUEUED");
     client.call(&["SET", "a", &"y".repeat(1_500_000)]);
     expect(&mut client, &format!("CONFIG SET dir {};EXEC", new.path()), "*[+OK");
-    for mut core in [0, 1].map(|core| server.core(core)) {
-        wait_until("it begins", || core.line("BGREWRITEAOF").text().starts_with("Background"));
+    let [mut first, mut second] = [0, 1].map(|core| server.core(core));
+    wait_until("it begins", || first.line("BGREWRITEAOF").text().starts_with("Background"));
+    wait_until("it has ended", || first.info("aof_rewrite_in_progress") == "0");
+    // Until the second core gives up its files, further attempts can only fail, and three failures delay the move by a minute.
+    for _ in 0..300 {
+        assert_ne!(first.info("aof_rewrites_consecutive_failures"), "3");
     }
+    wait_until("it begins", || second.line("BGREWRITEAOF").text().starts_with("Background"));
     wait_until("it has moved", || has_no_rewrite(&mut client) && client.line("SET after 1") == Value::ok());
     server.crash_and_restart(&["--dir", &new.path()]);
     expect(&mut server.client(), "MGET b after", "*[1, 1]");

@@ -337,19 +337,19 @@ fn write_first_base(core: &mut Core, format: Format, path: &Path) -> io::Result<
 fn is_rewrite_due(core: &mut Core) -> bool {
     let aof = &mut core.aof;
     let awaited = aof.rewrites.awaited.take();
-    if !aof.rewrites.may_begin(aof.is_rewrite_urgent())
-        || core.saves.is_running()
-        || core.data.may_get_slots_back()
-    {
+    let is_urgent = aof.is_rewrite_urgent();
+    // A rewrite would wait in vain for the failed write of any core, and its failures would delay the one that can succeed.
+    let has_space = || !core.shared.aof_progress.lacks_space();
+    if !aof.rewrites.may_begin(is_urgent) || core.saves.is_running() || core.data.may_get_slots_back() {
         return false;
     }
     if aof.rewrites.is_scheduled() || aof.needs_rewrite() {
-        return true;
+        return is_urgent || has_space();
     }
     let growth = due_growth(core.env.config(), aof.base_bytes(), aof.current_bytes());
     // Annotations alone are no reason: a rewrite would only add more.
     let writer = aof.writer().filter(|writer| aof.state() == State::On && !writer.is_unused());
-    let Some((growth, writer)) = growth.zip(writer) else { return false };
+    let Some((growth, writer)) = growth.zip(writer).filter(|_| has_space()) else { return false };
     let position = awaited.unwrap_or(writer.written());
     if writer.synced() < position {
         aof.rewrites.awaited = Some(position);
