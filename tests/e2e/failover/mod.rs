@@ -5,6 +5,7 @@ mod notifications;
 mod orders;
 mod placement;
 mod restart;
+mod stalls;
 mod synchronous;
 
 use std::path::Path;
