@@ -123,7 +123,7 @@ impl Cluster {
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
         }
-        if self.may_lose_slots_to_successor() || master && self.health.awaits_news_until.is_some() {
+        if self.may_lose_slots_to_successor() || master && self.awaits_news() {
             state = State::Fail(DownReason::Rejoining);
         }
         if self.in_sync.is_cut_off {

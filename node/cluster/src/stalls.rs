@@ -29,6 +29,22 @@ impl Cluster {
         self.health.stall_deadline
     }
 
+    /// Whether this node has stalled, and the news of a failover may still be on its way.
+    #[inline]
+    pub fn awaits_news(&self) -> bool {
+        self.health.awaits_news_until.is_some()
+    }
+
+    /// Whether it is still a master after that wait, and would have heard of a successor. `None` while that is open.
+    pub fn has_kept_role(&self) -> Option<bool> {
+        match self.state() {
+            _ if self.myself().is_replica() || self.may_lose_slots_to_successor() => Some(false),
+            State::Ok | State::Fail(DownReason::SlotsUncovered) => Some(true),
+            State::Fail(DownReason::Minority | DownReason::Unconfirmed) => Some(false),
+            State::Fail(DownReason::Starting | DownReason::Rejoining) => None,
+        }
+    }
+
     /// Called last in each event.
     pub(crate) fn renew_stall_deadline(&mut self, now: u64) {
         let (myself, timeout) = (self.myself(), self.config.node_timeout);

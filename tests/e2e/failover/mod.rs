@@ -27,7 +27,8 @@ fn is_master(port: u16) -> bool {
 
 /// A master with all slots, and its replica.
 fn pair() -> (Process, Process) {
-    let master = ringmaster(1, &[&["--bootstrap", "yes"][..], &QUICK_SYNC].concat());
+    let master =
+        ringmaster(1, &[&["--bootstrap", "yes", "--enable-debug-command", "yes"][..], &QUICK_SYNC].concat());
     let replica = ringmaster(1, &[]);
     attach(&replica, &master);
     wait_until("the master knows its replica", || ask(master.port, "CLUSTER NODES").contains("slave"));

@@ -1,10 +1,11 @@
 //! A master that continues after a stall acknowledges no write that its successor lacks.
 
-use kit::{Client, Value, ringmaster, wait_until};
+use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use super::{ask, is_master};
+use super::{ask, is_master, pair};
 use crate::nodes::Implementation::Ours;
 use crate::nodes::cluster;
+use crate::one_server::Server;
 
 #[test]
 fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
@@ -21,33 +22,71 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
     }
 }
 
-#[test]
-fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
-    let ingress = kit::free_ports(1);
-    let options = format!("--bootstrap yes --ingress-port {ingress} --cluster-node-timeout 2000");
-    let master = ringmaster(3, &[&Vec::from_iter(options.split(' '))[..], &super::QUICK_SYNC].concat());
+/// A process of three cores, and a replica of its last core.
+fn last_core_with_replica() -> (Server, Process) {
+    let master = Server::start(3, &["--cluster-node-timeout", "2000"]);
     let replica = ringmaster(1, &["--cluster-node-timeout", "4000"]);
     // The last core tends to wake up last.
-    let last = master.port + 2;
+    let last = master.process.port + 2;
     ask(replica.port, &format!("CLUSTER MEET 127.0.0.1 {last}"));
     let order = format!("CLUSTER REPLICATE {}", ask(last, "CLUSTER MYID"));
     wait_until("the replica knows its master", || ask(replica.port, &order) == "OK");
     wait_until("the master knows its replica", || ask(last, "CLUSTER NODES").contains("slave"));
     wait_until("the replica is up", || ask(replica.port, "CLUSTER INFO").contains("cluster_state:ok"));
-    let mut writers = [(); 12].map(|()| Client::connect(ingress));
-    // Both keys are on that core, in different slots.
-    let lines = ["MSET a 1 d 1", "SUNIONSTORE a x"];
-    writers.iter_mut().for_each(|writer| assert_eq!(writer.line(lines[0]).text(), "OK"));
+    (master, replica)
+}
+
+fn freeze_and_replace(master: &Process, replica: &Process) {
     master.freeze();
     wait_until("the node timeout has passed", || {
         ask(replica.port, "CLUSTER NODES").matches("fail").count() == 3
     });
     assert_eq!(ask(replica.port, "CLUSTER FAILOVER TAKEOVER"), "OK");
+}
+
+#[test]
+fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
+    let (master, replica) = last_core_with_replica();
+    let mut writers = [(); 12].map(|()| master.client());
+    // Both keys are on that core, in different slots.
+    let lines = ["MSET a 1 d 1", "SUNIONSTORE a x"];
+    writers.iter_mut().for_each(|writer| assert_eq!(writer.line(lines[0]).text(), "OK"));
+    freeze_and_replace(&master.process, &replica);
     for (writer, line) in writers.iter_mut().zip(lines.iter().cycle()) {
         writer.send(format!("{line}\r\n").as_bytes());
     }
-    master.thaw();
+    master.process.thaw();
     for reply in writers.iter_mut().filter_map(Client::read) {
         assert!(matches!(reply, Value::Error(_)), "{reply}");
     }
+}
+
+#[test]
+fn a_write_that_was_running_is_not_acknowledged_unless_the_successor_has_it() {
+    for uses_ingress in [false, true] {
+        let (master, replica) = last_core_with_replica();
+        let mut writer = if uses_ingress { master.client_on(0) } else { master.core(2) };
+        writer.lines(
+            ["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun", "DEBUG SLEEP 1"].map(String::from),
+        );
+        writer.send(b"EXEC\r\n");
+        wait_until("the transaction runs", || master.process.log().contains("begun"));
+        freeze_and_replace(&master.process, &replica);
+        master.process.thaw();
+        if let Some(reply) = writer.read() {
+            wait_until("the successor serves", || !ask(replica.port, "GET a").starts_with("CLUSTERDOWN"));
+            assert_eq!(ask(replica.port, "GET a"), "1", "{reply}");
+        }
+    }
+}
+
+#[test]
+fn a_slow_write_is_acknowledged_if_no_replica_has_taken_over() {
+    let (master, _replica) = pair();
+    let mut writer = Client::connect(master.port);
+    writer.lines(
+        ["CONFIG SET cluster-node-timeout 300", "MULTI", "INCR a", "DEBUG SLEEP 0.6"].map(String::from),
+    );
+    assert_eq!(writer.line("EXEC"), Value::Array(vec![Value::Integer(1), Value::ok()]));
+    assert!(master.log().contains("waits to hear whether a replica has replaced it"));
 }

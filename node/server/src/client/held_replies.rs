@@ -26,7 +26,7 @@ pub enum Source {
     SiblingAofs,
     /// The saves of `nodes.conf`; see `cluster_node::nodes_file`.
     NodesConf,
-    /// The rounds that the in-sync replicas have confirmed; see `replication::synchronous`.
+    /// The rounds that the in-sync replicas have confirmed; see `replication::synchronous` and `stalls`.
     Replicas,
     /// The records of this core that are in the replication stream of the process; see `propagation::journal`.
     Stream,

@@ -23,6 +23,8 @@ struct Share {
     awaits_aof: bool,
     /// What it has read there may not be in the stream of the process yet.
     awaits_stream: bool,
+    /// The core may have been replaced, and must answer for its writes itself (`replication::stalls`).
+    has_stalled: bool,
 }
 
 /// A transaction between its last command and its tickets. Each of these two steps is one job on all its cores.
@@ -54,8 +56,9 @@ impl Core {
             return 0;
         }
         let (mut ending, config) = (take_shares(self, &end_batch), self.env.config());
-        // The reply also follows the replicas of each core, or its invalidations.
+        // The reply also follows the replicas of each core, its role, or its invalidations.
         let awaits_each = config.ringmaster.synchronous_replication
+            || ending.shares.iter().any(|share| share.has_stalled)
             || client.core == self.env.index() && self.tracking.of(client.index).is_some();
         let ties = may_tie
             && !awaits_each
@@ -65,7 +68,8 @@ impl Core {
             && ending.shares.iter().any(|share| share.has_writes);
         if !ties {
             // A request on all cores may have changed more than keys.
-            let is_awaited = |share: &&Share| share.awaits_aof || awaits_each || self.coordinator.has_all();
+            let awaits_each = awaits_each || self.coordinator.has_all() && config.persistence.appendonly;
+            let is_awaited = |share: &&Share| share.awaits_aof || awaits_each;
             ending.awaited = ending.shares.iter().filter(is_awaited).map(|share| share.core).collect();
             ending.awaited.retain(|core| *core != client.core);
         }
@@ -99,7 +103,14 @@ fn take_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync)) -> Ending {
         end(core);
         eviction::publish_freed(core);
         let (has_writes, awaits_aof) = (core.propagation.take_has_share(), !core.aof.is_settled());
-        Share { core: core.env.index(), has_writes, awaits_aof, awaits_stream: core.journal_lags() }
+        let has_stalled = core.has_stalled() || core.cluster.awaits_news();
+        Share {
+            core: core.env.index(),
+            has_writes,
+            awaits_aof,
+            awaits_stream: core.journal_lags(),
+            has_stalled,
+        }
     });
     Ending { shares, awaited: Cores::new(), reply_to: None }
 }

@@ -46,17 +46,6 @@ impl Core {
         }
     }
 
-    /// Stops serving if this core has not run for so long that it may have been replaced. Called wherever a slow command
-    /// can have run, and further requests can follow.
-    #[inline]
-    pub(super) fn notice_stall(&mut self) {
-        if self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline) {
-            self.update_cluster_facts();
-            self.cluster.tick(self.env.bus_now());
-            self.cluster_changed();
-        }
-    }
-
     /// `cluster-replicas`, `cluster-role-balance`, and the advice for a process that neither gives a role.
     fn place_node(&mut self, now: u64) {
         let config = &self.env.config().ringmaster;

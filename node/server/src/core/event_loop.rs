@@ -127,7 +127,6 @@ impl EventLoop {
             moves::send_leaving(core, &mut self.ring);
         }
         core.attend_to_coordinator(Core::handle_messages);
-        core.notice_stall();
         core.resume_script();
         core.run_postponed();
         search::advance(core);
@@ -194,9 +193,9 @@ impl EventLoop {
             if commit_aof(core, &mut self.ring, offset) {
                 replication::answer_waits(core);
             }
-            // One of these steps may have closed the gate, and so have run further commands.
-            if core.mesh.gates().begun() == pieces {
-                return;
+            // One of these steps may have been slow, or have closed the gate and so have run further commands.
+            if !core.notice_stall() && core.mesh.gates().begun() == pieces {
+                return replication::hold_replies_after_stall(core);
             }
         }
     }

@@ -20,8 +20,6 @@ impl Core {
         let mut any = self.mesh.gates().has_pieces_up_to(pieces);
         while let Some((core, message)) = self.mesh.next() {
             any = true;
-            // After a slow command, the messages have the requests of all that time.
-            self.notice_stall();
             update_users(self);
             ingress::run_pieces(self, self.mesh.pieces_seen());
             match message {

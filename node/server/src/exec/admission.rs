@@ -127,11 +127,10 @@ fn state_forbids(core: &Core, flags: Flags, needs_disk: bool) -> Option<Error> {
 fn is_doubtful(core: &Core, flags: Flags) -> bool {
     match core.cluster.config().synchronous {
         true => flags & (table::WRITE | table::READONLY) != 0 && core.cluster.may_be_replaced(),
-        // A coordinator can visit a core that has yet to wake up from a stall.
         false => {
-            let has_stalled = || core.cluster.stall_deadline().is_some_and(|at| core.env.steady_ms() > at);
             flags & table::WRITE != 0 && core.cluster.may_be_stale()
-                || flags & MAY_WRITE != 0 && has_stalled()
+                || flags & MAY_WRITE != 0
+                    && core.cluster.stall_deadline().is_some_and(|deadline| core.env.steady_ms() > deadline)
         }
     }
 }

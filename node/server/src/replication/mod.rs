@@ -9,7 +9,7 @@
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
 //! - `senders`: keeps writes from being acknowledged while the core that must send them is busy.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
-//! - `synchronous`: makes every reply wait for the in-sync replicas.
+//! - `synchronous`: makes every reply wait for the in-sync replicas. Without it, `stalls` holds some after a stall.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
 //! - `demotions`: which connections may have lost writes, so that WAIT confirms nothing.
 //!
@@ -38,6 +38,7 @@ pub mod process;
 mod replicas;
 mod role;
 mod senders;
+mod stalls;
 mod stream;
 mod synchronous;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use feed::{fill_replica, push_stream, replica_output_limit};
 pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;
 pub use role::{NO_REPLICAS, diverge, follow, unfollow};
+pub use stalls::hold_replies_after_stall;
 pub use stream::Stream;
 pub use synchronous::process::{Leader, ask_for_round, has_settled_replies};
 pub use synchronous::{
@@ -126,6 +128,7 @@ pub struct Replication {
     synchronous: Option<Box<Synchronous>>,
     /// The same in a group.
     unconfirmed: Unconfirmed,
+    stalls: stalls::Stalls,
     /// Commands were written to the stream since the replicas were last asked to confirm it.
     has_new_writes: bool,
     /// The replies that have not left can no longer be confirmed.
@@ -171,6 +174,7 @@ impl Replication {
             waits: Vec::new(),
             synchronous: None,
             unconfirmed: Unconfirmed::default(),
+            stalls: stalls::Stalls::default(),
             has_new_writes: false,
             has_lost_replies: false,
             open_offers: Vec::new(),

@@ -47,6 +47,7 @@ use crate::ingress::Next;
 use crate::ingress::fan_out::plan_of;
 use crate::ingress::log_order::{follows_earlier, is_logged, may_write, predecessor};
 use crate::ingress::queued::is_message;
+use crate::process::CoreState;
 use crate::process::env::Env;
 use crate::route;
 use crate::scripts::{ScriptKeys, end_reservation, set_siblings_busy};
@@ -162,9 +163,11 @@ pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     OpenRequest { commit, is_untied: false, follows_writes: false }
 }
 
-/// Whether the reply to a transaction must wait until the files or the replicas of its other cores have it.
+/// Whether the reply to a transaction may have to wait for its other cores: for their files or replicas, or after a stall.
 fn replies_wait_for_siblings(env: &Env) -> bool {
-    env.config().persistence.appendonly || env.config().ringmaster.synchronous_replication
+    env.config().persistence.appendonly
+        || env.config().ringmaster.synchronous_replication
+        || env.process().any_core(CoreState::HasReplicas)
 }
 
 /// Ends the transaction of a request that has run. If its script is suspended, the transaction is suspended too.

@@ -108,7 +108,7 @@ pub fn confirm_writes(core: &mut Core) {
     }
 }
 
-fn drop_replies(core: &mut Core) {
+pub(super) fn drop_replies(core: &mut Core) {
     let Core { data, scripting, .. } = &*core;
     let mut unfinished = Vec::from_iter(data.readers_of_long_replies().chain(scripting.suspended_caller()));
     unfinished.extend(crate::search::drop_unconfirmed(core));
@@ -132,7 +132,7 @@ fn is_paused(core: &Core) -> bool {
 }
 
 /// Counters that change when a command uses keys.
-fn activity_of(core: &Core) -> (u64, u64) {
+pub(super) fn activity_of(core: &Core) -> (u64, u64) {
     (core.data.changes(), core.telemetry.lookups())
 }
 
