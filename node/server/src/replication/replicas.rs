@@ -108,7 +108,7 @@ pub struct Replica {
     /// The offset it has applied. Until it says so, it may lack even the writes at offset 0, which came before the backlog.
     acked: Option<u64>,
     /// The offset up to which it has fsynced.
-    synced: u64,
+    synced: Option<u64>,
     /// Its last acknowledgement had such an offset, so its append-only file is on.
     pub(super) has_aof: bool,
     pub(super) readiness: Readiness,
@@ -157,7 +157,7 @@ impl Replica {
     /// the stream from now on, because it has loaded its snapshot.
     pub fn acknowledge(&mut self, acked: u64, synced: Option<u64>, now_ms: u64) -> bool {
         self.acked = self.acked.max(Some(acked));
-        (self.synced, self.has_aof) = (self.synced.max(synced.unwrap_or(0)), synced.is_some());
+        (self.synced, self.has_aof) = (self.synced.max(synced), synced.is_some());
         self.last_seen_ms = now_ms;
         let loaded = self.stage == ReplicaState::Loading;
         if loaded {
@@ -359,12 +359,13 @@ impl Replicas {
 
     /// The number of replicas that have fsynced the stream up to `offset`.
     pub fn count_synced(&self, offset: u64) -> usize {
-        self.count(|replica| replica.has_acked(0) && replica.synced >= offset)
+        self.count(|replica| replica.is_online() && replica.synced >= Some(offset))
     }
 
     pub(super) fn levels(&self) -> Levels {
         let of = |one: &Replica| {
-            [(one.acked(), self.acked(one.acked())), (one.synced, self.count_synced(one.synced))]
+            let (acked, synced) = (one.acked(), one.synced.unwrap_or(0));
+            [(acked, self.acked(acked)), (synced, self.count_synced(synced))]
         };
         self.iter().map(of).collect()
     }

@@ -100,6 +100,18 @@ fn wait_counts_no_silent_replica_for_a_write_from_before_the_backlog() {
 }
 
 #[test]
+fn waitaof_counts_no_replica_without_a_file_for_such_a_write() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    core.request(client, "SET a 1");
+    let replica = add_replica(&mut core);
+    core.request(replica, "REPLCONF ACK 0");
+    assert_eq!(core.request(client, "WAITAOF 0 1 0"), "");
+    core.request(replica, "REPLCONF ACK 0 FACK 0");
+    assert_eq!(core.output(client), "*2 :0 :1");
+}
+
+#[test]
 fn a_replica_of_another_history_waits_for_a_snapshot() {
     let mut core = Core::for_test();
     let replica = core.connect();
