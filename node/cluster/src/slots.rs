@@ -51,7 +51,7 @@ pub(crate) struct Slots {
     /// get redirections instead of errors, but an UPDATE must not announce them. Those of this node's shard are
     /// also kept when they become unassigned (see `grants`).
     pub(crate) not_claimed: SlotSet,
-    /// Those among them whose owner this node was not following, so that it lacks their keys even in the same shard.
+    /// Those among them whose keys this node lacks even in the same shard: it was not following their owner, or that has none.
     pub(crate) without_keys: SlotSet,
     /// Slots that are unassigned since the start only because another shard had stopped claiming them.
     pub(crate) given_up: SlotSet,

@@ -120,6 +120,12 @@ fn a_new_replica_inherits_the_open_grants_of_its_master() {
     check_moves(478, Options { masters: 4, replicas: 1, ..Options::of_seed(478) });
 }
 
+/// With `--small`. A replica that had missed the move of a slot was promoted, and claimed it while the new owner was granting it.
+#[test]
+fn a_successor_does_not_reclaim_what_its_master_had_given_away() {
+    check_moves(9_011_800, Options { masters: 3, replicas: 1, ..Options::of_seed(9_011_800) });
+}
+
 /// With `--small`. An import ended without its keys, because the failed successor of its source had never been heard.
 #[test]
 fn an_import_waits_for_the_successor_of_its_source() {
