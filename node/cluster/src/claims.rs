@@ -209,17 +209,15 @@ impl Cluster {
     /// Handles a slot that `claimer` does not claim: it may have given the slot up, or the slot may be migrating or
     /// importing.
     fn handle_missing_claim(&mut self, claimer: NodeIndex, epoch: u64, slot: Slot) {
-        if self.slots.owner(slot) == Some(claimer) && !self.has_doubted_import_of(claimer, slot) {
-            let is_news = self.slots.not_claimed.insert(slot);
-            // A master without doubts has deleted the keys. A replica that was told of the grant has followed `claimer`, and has them.
-            let lacks_keys =
-                if claimer == self.my_master() { !self.nodes[claimer].has_doubts } else { is_news };
-            if lacks_keys && !self.is_granted(slot) {
+        if self.slots.owner(slot) == Some(claimer)
+            && !self.has_doubted_import_of(claimer, slot)
+            && self.slots.not_claimed.insert(slot)
+        {
+            // A replica that was told of the grant has followed `claimer`, and has the keys.
+            if claimer != self.my_master() && !self.is_granted(slot) {
                 self.slots.without_keys.insert(slot);
             }
-            if is_news {
-                self.save_later(false);
-            }
+            self.save_later(false);
         }
         if let Some(target) = self.migrating_to(slot).filter(|target| *target != claimer) {
             let replaced = self.nodes[target].config_epoch < epoch || self.nodes[target].is_replica();

@@ -132,6 +132,7 @@ impl Cluster {
     pub(crate) fn add_grant(&mut self, slots: SlotSet, to: NodeId, must_lapse: bool, now: u64) {
         self.slots.recent_imports.retain(|slot, _| !slots.contains(*slot));
         self.forget_offers(&slots);
+        slots.iter().for_each(|slot| _ = self.slots.without_keys.remove(slot));
         let epoch = self.myself().config_epoch;
         self.slots.grants.push(Grant { slots, to, epoch, since: now, must_lapse });
     }
@@ -296,6 +297,17 @@ impl Cluster {
                 && !(self.slots.without_keys.contains(slot) && self.is_second_master(owner))
         };
         self.slots.not_claimed.contains(slot) && self.slots.owner(slot).is_none_or(is_ours)
+    }
+
+    /// Called after the claims of a heartbeat. A master without doubts has deleted the keys of the slots that it has stopped
+    /// claiming, so its replica lacks them too. Their new owner may be unknown here, because it is granting them already.
+    pub(crate) fn note_keys_gone(&mut self, sender: NodeIndex, epoch: u64) {
+        let node = &self.nodes[sender];
+        if self.myself().master == Some(sender) && !node.has_doubts && epoch >= node.config_epoch {
+            let is_gone = |slot: &Slot| node.slots.contains(*slot) && !self.is_granted(*slot);
+            let gone = Vec::from_iter(self.slots.not_claimed.iter().filter(is_gone));
+            gone.into_iter().for_each(|slot| _ = self.slots.without_keys.insert(slot));
+        }
     }
 
     /// Whether `node` is, or follows, another master of this shard than this node does. An asynchronous failover can

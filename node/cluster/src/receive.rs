@@ -252,6 +252,7 @@ impl Cluster {
             self.apply_claims(sender, header.config_epoch, &self.without_late_claims(sender, header));
             if via != Source::Relay {
                 self.correct_stale_claims(sender, header);
+                self.note_keys_gone(sender, header.config_epoch);
             }
         }
         self.resolve_epoch_collision(sender, header.config_epoch);
