@@ -375,8 +375,8 @@ marks! {
     RestartAwaitsLoadingReplica,
     /// A master has not run for the node timeout, and waits to hear whether it has been replaced.
     StalledMasterAwaitsNews,
-    /// It holds the replies of commands that have run all the same.
-    StalledMasterHoldsReplies,
+    /// It hears that it has been, or that it is cut off, and drops its replies.
+    StalledMasterHasLostRole,
     /// The master of a group stops serving, because its first core has not run for the node timeout.
     GroupStopsForItsFirstCore,
     /// A member of a group learns the port of another's ingress from an answer, before that one has pinged it.

@@ -56,6 +56,7 @@ pub(crate) struct Health {
     /// See `stalls`.
     pub(crate) stall_deadline: Option<u64>,
     pub(crate) awaits_news_until: Option<u64>,
+    pub(crate) is_unsure_of_role: bool,
     /// All failed masters were found to await an election. Cleared by each failure and each tick.
     pub(crate) elections_expected: bool,
 }
@@ -68,6 +69,7 @@ impl Default for Health {
             last_in_minority: None,
             stall_deadline: None,
             awaits_news_until: None,
+            is_unsure_of_role: false,
             elections_expected: false,
         }
     }
@@ -123,7 +125,7 @@ impl Cluster {
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
         }
-        if self.may_lose_slots_to_successor() || master && self.awaits_news() {
+        if self.may_lose_slots_to_successor() || master && self.health.awaits_news_until.is_some() {
             state = State::Fail(DownReason::Rejoining);
         }
         if self.in_sync.is_cut_off {

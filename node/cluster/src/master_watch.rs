@@ -32,6 +32,13 @@ pub(crate) struct Poll {
     pub(crate) has_failed: bool,
 }
 
+impl Poll {
+    /// Whether a majority has yet to answer.
+    pub(crate) fn is_open(&self) -> bool {
+        self.deadline.is_some()
+    }
+}
+
 impl Cluster {
     /// How long `node` may be quiet before it is pinged, ms. A failed node is watched too, to clear it soon.
     #[inline]
@@ -103,9 +110,7 @@ impl Cluster {
 
     fn poll_voters(&mut self, now: u64) {
         self.check_poll(now);
-        if self.suspicions.poll.deadline.is_some()
-            || !self.myself().is_voter()
-            || !self.config.fast_failure_detection
+        if self.suspicions.poll.is_open() || !self.myself().is_voter() || !self.config.fast_failure_detection
         {
             return;
         }

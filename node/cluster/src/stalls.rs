@@ -29,20 +29,27 @@ impl Cluster {
         self.health.stall_deadline
     }
 
-    /// Whether this node has stalled, and the news of a failover may still be on its way.
+    /// Whether this node has stalled as a master, and [`Cluster::settle_role`] has not said yet what has come of that.
     #[inline]
-    pub fn awaits_news(&self) -> bool {
-        self.health.awaits_news_until.is_some()
+    pub fn is_unsure_of_role(&self) -> bool {
+        self.health.is_unsure_of_role
     }
 
-    /// Whether it is still a master after that wait, and would have heard of a successor. `None` while that is open.
-    pub fn has_kept_role(&self) -> Option<bool> {
-        match self.state() {
-            _ if self.myself().is_replica() || self.may_lose_slots_to_successor() => Some(false),
-            State::Ok | State::Fail(DownReason::SlotsUncovered) => Some(true),
-            State::Fail(DownReason::Minority | DownReason::Unconfirmed) => Some(false),
-            State::Fail(DownReason::Starting | DownReason::Rejoining) => None,
+    /// Whether it is still a master, and would have heard of a successor. `None` while that is open.
+    pub fn settle_role(&mut self) -> Option<bool> {
+        let has_kept_role = match self.state() {
+            _ if self.myself().is_replica() || self.may_lose_slots_to_successor() => false,
+            // The answers of the voters may be waiting to be read.
+            _ if self.health.awaits_news_until.is_some() => return None,
+            State::Fail(DownReason::Minority | DownReason::Unconfirmed) => false,
+            State::Ok | State::Fail(DownReason::SlotsUncovered) if !self.suspicions.poll.is_open() => true,
+            _ => return None,
+        };
+        if !has_kept_role {
+            probe::mark(Mark::StalledMasterHasLostRole);
         }
+        self.health.is_unsure_of_role = false;
+        Some(has_kept_role)
     }
 
     /// Called last in each event.
@@ -63,7 +70,7 @@ impl Cluster {
                 now - self.clock
             ));
             self.health.awaits_news_until = Some(now + NEWS_MS.min(self.config.node_timeout));
-            self.todo.update_state = true;
+            (self.health.is_unsure_of_role, self.todo.update_state) = (true, true);
         }
         self.todo.update_state |= self.health.awaits_news_until.take_if(|end| now >= *end).is_some();
     }

@@ -63,9 +63,9 @@ fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
 
 #[test]
 fn a_write_that_was_running_is_not_acknowledged_unless_the_successor_has_it() {
-    for uses_ingress in [false, true] {
+    for ingress_core in [None, Some(0), Some(2)] {
         let (master, replica) = last_core_with_replica();
-        let mut writer = if uses_ingress { master.client_on(0) } else { master.core(2) };
+        let mut writer = ingress_core.map_or_else(|| master.core(2), |core| master.client_on(core));
         writer.lines(
             ["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun", "DEBUG SLEEP 1"].map(String::from),
         );

@@ -103,7 +103,7 @@ fn take_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync)) -> Ending {
         end(core);
         eviction::publish_freed(core);
         let (has_writes, awaits_aof) = (core.propagation.take_has_share(), !core.aof.is_settled());
-        let has_stalled = core.has_stalled() || core.cluster.awaits_news();
+        let has_stalled = core.has_stalled() || core.cluster.is_unsure_of_role();
         Share {
             core: core.env.index(),
             has_writes,

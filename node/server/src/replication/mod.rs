@@ -9,7 +9,7 @@
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
 //! - `senders`: keeps writes from being acknowledged while the core that must send them is busy.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
-//! - `synchronous`: makes every reply wait for the in-sync replicas. Without it, `stalls` holds some after a stall.
+//! - `synchronous`: makes every reply wait for the in-sync replicas. Without it, `stalls` holds them after a stall.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
 //! - `demotions`: which connections may have lost writes, so that WAIT confirms nothing.
 //!
@@ -128,7 +128,6 @@ pub struct Replication {
     synchronous: Option<Box<Synchronous>>,
     /// The same in a group.
     unconfirmed: Unconfirmed,
-    stalls: stalls::Stalls,
     /// Commands were written to the stream since the replicas were last asked to confirm it.
     has_new_writes: bool,
     /// The replies that have not left can no longer be confirmed.
@@ -174,7 +173,6 @@ impl Replication {
             waits: Vec::new(),
             synchronous: None,
             unconfirmed: Unconfirmed::default(),
-            stalls: stalls::Stalls::default(),
             has_new_writes: false,
             has_lost_replies: false,
             open_offers: Vec::new(),

@@ -132,7 +132,7 @@ fn is_paused(core: &Core) -> bool {
 }
 
 /// Counters that change when a command uses keys.
-pub(super) fn activity_of(core: &Core) -> (u64, u64) {
+fn activity_of(core: &Core) -> (u64, u64) {
     (core.data.changes(), core.telemetry.lookups())
 }
 
