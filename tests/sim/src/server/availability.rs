@@ -90,7 +90,7 @@ pub async fn survive(world: &'static World, first: usize, faults_max: usize, dic
         faults::crash(world, machine, Ending::Crash, limit + 4 * POLL);
     } else {
         kernel::note(format_args!("machine {machine} is stopped until the others serve all slots"));
-        world.history.borrow_mut().enter_outage(limit);
+        world.history.borrow_mut().enter_stall(machine, limit);
         process.signal(Signal::Stop);
     }
     let others = Vec::from_iter(world.cores().into_iter().filter(|node| node.machine != machine));

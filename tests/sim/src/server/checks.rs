@@ -396,8 +396,15 @@ pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request:
     let has_faults =
         history.outage() >= Duration::from_millis(500) || !history.ends.is_empty() || history.has_resyncs;
     let is_unconfirmed = setup.is_synchronous && (has_faults || history.has_demanded_replicas);
-    let has_reason =
-        is_ending || history.has_resets || history.has_disk_errors || is_unconfirmed || setup.is_group();
+    let may_be_replaced = setup.has_replicas()
+        && history.stalled.contains(&node.machine)
+        && history.outage() >= setup.node_timeout / 2;
+    let has_reason = is_ending
+        || history.has_resets
+        || history.has_disk_errors
+        || is_unconfirmed
+        || may_be_replaced
+        || setup.is_group();
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
 }
 

@@ -23,6 +23,8 @@ const SYNC_LAG: Duration = Duration::from_secs(2);
 const REPLICA_LAG: Duration = Duration::from_millis(1500);
 /// A replica tries to reach its master once a second, and the first try may find it loading.
 const RECONNECT: Duration = Duration::from_millis(2500);
+/// An idle node may have planned its next tick this late, and counts a stall from there.
+const TICK_MAX: Duration = Duration::from_secs(1);
 
 impl Judge<'_> {
     /// Why an acknowledged write may be gone.
@@ -53,10 +55,21 @@ impl Judge<'_> {
                 });
         }
         let is_recent = |until: Duration| write.confirmed <= until + self.time_to_settle();
-        let is_cut_off =
-            self.has_long_outage() && self.history.outages.iter().any(|span| is_recent(span.until));
+        let is_cut_off = self.has_long_outage()
+            && self.history.outages.iter().any(|span| is_recent(span.until))
+            && !self.follows_only_stop(write);
         ends.find_map(|end| self.loss_with_replicas(end, write))
             .or((is_cut_off && write.replicated.is_none()).then_some(NOT_REPLICATED))
+    }
+
+    /// Whether the only fault is a stop that its process must notice, and a write was sent there after it had begun.
+    fn follows_only_stop(&self, write: &Write) -> bool {
+        let Some((machine, stop)) = self.history.stop.filter(|_| self.history.disturbances() == 1) else {
+            return false;
+        };
+        stop.until > stop.from + self.setup.node_timeout + TICK_MAX
+            && write.machine == machine
+            && write.sent.at.time > stop.from
     }
 
     /// A write as the process that has had `end` knows it. If it came from an earlier master, it may have arrived just

@@ -6,7 +6,7 @@ use kernel::{DiskFaults, Host, Link, Signal};
 
 use super::connection::Node;
 use super::dice::Dice;
-use super::history::Ending;
+use super::history::{Ending, Span};
 use super::machine::Restart;
 use super::plan::{Action, Step};
 use super::setup::FIRST_PORT;
@@ -136,7 +136,7 @@ pub async fn stall(world: &'static World, step: Step, dice: &mut Dice) -> Option
     let machine = &world.machines[step.machine];
     let (process, core) = (machine.running()?, dice.below(machine.cores.get()));
     kernel::note(format_args!("core {core} of machine {} stalls for {:?}", step.machine, step.length));
-    world.history.borrow_mut().enter_outage(step.length);
+    world.history.borrow_mut().enter_stall(step.machine, step.length);
     process.stall_core(core, step.length);
     kernel::sleep(step.length).await;
     Some(())
@@ -147,7 +147,8 @@ pub async fn stop(world: &'static World, step: Step) -> Option<()> {
     let machine = &world.machines[step.machine];
     let process = machine.running()?;
     kernel::note(format_args!("machine {} is stopped for {:?}", step.machine, step.length));
-    world.history.borrow_mut().enter_outage(step.length);
+    world.history.borrow_mut().enter_stall(step.machine, step.length);
+    world.history.borrow_mut().stop = Some((step.machine, Span::from_now(step.length)));
     process.signal(Signal::Stop);
     machine.change_files(|files| _ = files.stopped_since.get_or_insert(kernel::now()));
     kernel::sleep(step.length).await;

@@ -108,6 +108,10 @@ pub struct History {
     pub processes: Vec<Process>,
     /// When some node could not be reached in time.
     pub outages: Vec<Span>,
+    /// The machines on which a core or the whole process has not run during one of them.
+    pub stalled: BTreeSet<usize>,
+    /// The last of them in which a whole process was stopped.
+    pub stop: Option<(usize, Span)>,
     pub moves: Vec<Move>,
     pub handovers: Vec<Handover>,
     /// When `maxmemory` could evict keys without an expire time.
@@ -173,6 +177,12 @@ impl History {
     /// Notes that some node cannot be reached for this long.
     pub fn enter_outage(&mut self, length: Duration) {
         self.outages.push(Span::from_now(length));
+    }
+
+    /// Notes that a core of `machine` does not run for up to this long.
+    pub fn enter_stall(&mut self, machine: usize, length: Duration) {
+        self.stalled.insert(machine);
+        self.enter_outage(length);
     }
 
     /// The sum of all outages. Several short ones can add up to a node timeout.
