@@ -65,10 +65,7 @@ impl Cluster {
     pub(crate) fn check_stall(&mut self, now: u64) {
         if self.stall_deadline().is_some_and(|deadline| now > deadline) {
             probe::mark(Mark::StalledMasterAwaitsNews);
-            self.log_warning(format!(
-                "This primary has not run for {} ms, and waits to hear whether a replica has replaced it.",
-                now - self.clock
-            ));
+            self.log_warning("This primary has not run for the node timeout, and waits to hear whether a replica has replaced it.".into());
             self.health.awaits_news_until = Some(now + NEWS_MS.min(self.config.node_timeout));
             (self.health.is_unsure_of_role, self.todo.update_state) = (true, true);
         }

@@ -199,7 +199,7 @@ fn a_master_that_may_be_replaced_drops_no_index() {
     expect(replica, &format!("CLUSTER REPLICATE {id}"), "+OK");
     wait_until("it knows its replica", || ask(master, "CLUSTER NODES").contains("slave"));
     drop(old);
-    expect(master, "CONFIG SET cluster-node-timeout 100 cluster-require-full-coverage no", "+OK");
+    expect(master, "CONFIG SET cluster-node-timeout 1000 cluster-require-full-coverage no", "+OK");
     wait_until("it is cut off", || {
         ask(master, "CLUSTER NODES").matches(",fail").count() >= 2
             && ask(master, "CLUSTER INFO").contains("state:fail")

@@ -503,6 +503,23 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
 }
 
 #[test]
+fn a_master_that_was_replaced_while_it_wrote_its_aof_acknowledges_no_lost_write() {
+    let [master, replica, _witness] =
+        trio_with_cores(2, "--synchronous-replication no --enable-debug-command yes --appendonly yes");
+    master.expect("SET b 0;WAIT 1 0", ":1");
+    let mut writer = login(master.process.port);
+    assert_eq!(writer.line("DEBUG AOF-FLUSH-SLEEP 1000000"), Value::ok());
+    writer.send(b"MULTI\r\nINCR b\r\nDEBUG LOG begun\r\nEXEC\r\n");
+    wait_until("the transaction has run", || master.process.log().contains("begun"));
+    master.process.freeze();
+    replica.await_lead();
+    master.process.thaw();
+    if (0..4).all(|_| writer.read().is_some()) {
+        replica.expect("GET b", "1");
+    }
+}
+
+#[test]
 fn a_handover_waits_for_a_replica_that_is_reconnecting() {
     for is_shutdown in [false, true] {
         let [master, replica, _witness] = trio("--synchronous-replication no");

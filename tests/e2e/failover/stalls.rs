@@ -33,6 +33,9 @@ fn last_core_with_replica() -> (Server, Process) {
     wait_until("the replica knows its master", || ask(replica.port, &order) == "OK");
     wait_until("the master knows its replica", || ask(last, "CLUSTER NODES").contains("slave"));
     wait_until("the replica is up", || ask(replica.port, "CLUSTER INFO").contains("cluster_state:ok"));
+    wait_until("it has synchronized", || {
+        ask(replica.port, "INFO replication").contains("master_link_status:up")
+    });
     (master, replica)
 }
 

@@ -144,7 +144,6 @@ impl EventLoop {
             tracking::broadcast(core);
         }
         core.clients.start_receives(&mut self.ring);
-        group::keep_up(core);
         self.commit(core);
         if !core.held_replies.waits_for_shares() {
             core.propagation.unsettled_mut().end();
@@ -180,6 +179,7 @@ impl EventLoop {
     #[inline]
     fn commit(&mut self, core: &mut Core) {
         loop {
+            group::keep_up(core);
             let pieces = core.mesh.gates().begun();
             replication::confirm_writes(core);
             replication::push_stream(core);
@@ -194,7 +194,8 @@ impl EventLoop {
                 replication::answer_waits(core);
             }
             // One of these steps may have been slow, or have closed the gate and so have run further commands.
-            if !core.notice_stall() && core.mesh.gates().begun() == pieces {
+            if !core.notice_stall() && !group::must_stop_serving(core) && core.mesh.gates().begun() == pieces
+            {
                 return replication::hold_replies_after_stall(core);
             }
         }

@@ -228,7 +228,7 @@ pub fn keep_up(core: &mut Core) {
     if core.group.member.is_some() {
         drive::run_if_due(core);
     }
-    if matches!(core.group.role(), Role::Master) && has_stalled(core) {
+    if must_stop_serving(core) {
         stop_serving(core);
     }
     if core.shared.group.version.load(SeqCst) != core.group.version {
@@ -238,6 +238,12 @@ pub fn keep_up(core: &mut Core) {
     if core.group.status.is_elected {
         scripts::abort_request(core, "This member becomes the primary");
     }
+}
+
+/// Whether this core has yet to notice that the master has stalled. [`keep_up`] then closes the clients that wait for replies.
+#[inline]
+pub fn must_stop_serving(core: &Core) -> bool {
+    matches!(core.group.role(), Role::Master) && has_stalled(core)
 }
 
 /// Whether the first core has been silent for so long that another member may have become the master.
