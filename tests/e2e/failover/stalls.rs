@@ -23,8 +23,8 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
 }
 
 /// A process of three cores, and a replica of its last core.
-fn last_core_with_replica() -> (Server, Process) {
-    let master = Server::start(3, &["--cluster-node-timeout", "2000"]);
+fn last_core_with_replica(appendonly: &str) -> (Server, Process) {
+    let master = Server::start(3, &["--cluster-node-timeout", "2000", "--appendonly", appendonly]);
     let replica = ringmaster(1, &["--cluster-node-timeout", "4000"]);
     // The last core tends to wake up last.
     let last = master.process.port + 2;
@@ -49,7 +49,7 @@ fn freeze_and_replace(master: &Process, replica: &Process) {
 
 #[test]
 fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
-    let (master, replica) = last_core_with_replica();
+    let (master, replica) = last_core_with_replica("no");
     let mut writers = [(); 12].map(|()| master.client());
     // Both keys are on that core, in different slots.
     let lines = ["MSET a 1 d 1", "SUNIONSTORE a x"];
@@ -67,19 +67,32 @@ fn a_core_that_wakes_up_first_gives_its_replaced_sibling_no_write() {
 #[test]
 fn a_write_that_was_running_is_not_acknowledged_unless_the_successor_has_it() {
     for ingress_core in [None, Some(0), Some(2)] {
-        let (master, replica) = last_core_with_replica();
+        let (master, replica) = last_core_with_replica("no");
         let mut writer = ingress_core.map_or_else(|| master.core(2), |core| master.client_on(core));
         writer.lines(
             ["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun", "DEBUG SLEEP 1"].map(String::from),
         );
-        writer.send(b"EXEC\r\n");
-        wait_until("the transaction runs", || master.process.log().contains("begun"));
-        freeze_and_replace(&master.process, &replica);
-        master.process.thaw();
-        if let Some(reply) = writer.read() {
-            wait_until("the successor serves", || !ask(replica.port, "GET a").starts_with("CLUSTERDOWN"));
-            assert_eq!(ask(replica.port, "GET a"), "1", "{reply}");
-        }
+        replace_during_exec(&master, &replica, writer);
+    }
+}
+
+#[test]
+fn nor_is_one_whose_core_stalls_before_it_has_sent_it_to_its_replica() {
+    let (master, replica) = last_core_with_replica("yes");
+    let mut writer = master.client_on(0);
+    writer.lines(["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun"].map(String::from));
+    assert_eq!(master.core(2).line("DEBUG AOF-FLUSH-SLEEP 1000000"), Value::ok());
+    replace_during_exec(&master, &replica, writer);
+}
+
+fn replace_during_exec(master: &Server, replica: &Process, mut writer: Client) {
+    writer.send(b"EXEC\r\n");
+    wait_until("the transaction runs", || master.process.log().contains("begun"));
+    freeze_and_replace(&master.process, replica);
+    master.process.thaw();
+    if let Some(reply) = writer.read() {
+        wait_until("the successor serves", || !ask(replica.port, "GET a").starts_with("CLUSTERDOWN"));
+        assert_eq!(ask(replica.port, "GET a"), "1", "{reply}");
     }
 }
 

@@ -23,8 +23,8 @@ struct Share {
     awaits_aof: bool,
     /// What it has read there may not be in the stream of the process yet.
     awaits_stream: bool,
-    /// The core may have been replaced, and must answer for its writes itself (`replication::stalls`).
-    has_stalled: bool,
+    /// The core has yet to send these writes to its own replicas. It could stall first, and be replaced (`replication::stalls`).
+    awaits_replicas: bool,
 }
 
 /// A transaction between its last command and its tickets. Each of these two steps is one job on all its cores.
@@ -49,16 +49,15 @@ impl Core {
     /// Ends the commands of the open transaction. Returns the number of cores whose logs the reply to this client must wait
     /// for; see [`Core::request_commits`].
     ///
-    /// If it `may_tie` and has written, a share in the AOF of this core has the same effect without any message, unless that
-    /// would cost an fsync.
+    /// If it `may_tie` and has written, a share in the AOF of this core makes the reply wait for the other AOFs without any
+    /// message, unless that would cost an fsync.
     pub fn end_commands(&mut self, client: SessionId, may_tie: bool) -> usize {
         if !self.coordinator.has_lock() {
             return 0;
         }
         let (mut ending, config) = (take_shares(self, &end_batch), self.env.config());
-        // The reply also follows the replicas of each core, its role, or its invalidations.
+        // The reply also follows the replicas of each core, or its invalidations.
         let awaits_each = config.ringmaster.synchronous_replication
-            || ending.shares.iter().any(|share| share.has_stalled)
             || client.core == self.env.index() && self.tracking.of(client.index).is_some();
         let ties = may_tie
             && !awaits_each
@@ -66,13 +65,11 @@ impl Core {
             && self.cluster.myself().is_master()
             && config.persistence.appendfsync != AppendFsync::Always
             && ending.shares.iter().any(|share| share.has_writes);
-        if !ties {
-            // A request on all cores may have changed more than keys.
-            let awaits_each = awaits_each || self.coordinator.has_all() && config.persistence.appendonly;
-            let is_awaited = |share: &&Share| share.awaits_aof || awaits_each;
-            ending.awaited = ending.shares.iter().filter(is_awaited).map(|share| share.core).collect();
-            ending.awaited.retain(|core| *core != client.core);
-        }
+        // A request on all cores may have changed more than keys.
+        let awaits_each = awaits_each || self.coordinator.has_all() && config.persistence.appendonly;
+        let is_awaited = |share: &&Share| share.awaits_replicas || !ties && (share.awaits_aof || awaits_each);
+        ending.awaited = ending.shares.iter().filter(is_awaited).map(|share| share.core).collect();
+        ending.awaited.retain(|core| *core != client.core);
         self.coordinator.ties_own_log |= ties;
         self.coordinator.ending.insert(ending).awaited.len()
     }
@@ -103,14 +100,9 @@ fn take_shares(core: &mut Core, end: &(dyn Fn(&mut Core) + Sync)) -> Ending {
         end(core);
         eviction::publish_freed(core);
         let (has_writes, awaits_aof) = (core.propagation.take_has_share(), !core.aof.is_settled());
-        let has_stalled = core.has_stalled() || core.cluster.is_unsure_of_role();
-        Share {
-            core: core.env.index(),
-            has_writes,
-            awaits_aof,
-            awaits_stream: core.journal_lags(),
-            has_stalled,
-        }
+        let (awaits_stream, awaits_replicas) =
+            (core.journal_lags(), has_writes && core.cluster.has_replicas());
+        Share { core: core.env.index(), has_writes, awaits_aof, awaits_stream, awaits_replicas }
     });
     Ending { shares, awaited: Cores::new(), reply_to: None }
 }

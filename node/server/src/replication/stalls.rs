@@ -8,16 +8,10 @@ use crate::core::Core;
 use crate::replication::synchronous::drop_replies;
 
 impl Core {
-    /// Whether this core has not run for so long that it may have been replaced, and has yet to notice that.
-    #[inline]
-    pub fn has_stalled(&self) -> bool {
-        self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline)
-    }
-
-    /// Stops serving if so. Returns whether it has.
+    /// Stops serving if this core has not run for so long that it may have been replaced. Returns whether it has.
     #[inline]
     pub fn notice_stall(&mut self) -> bool {
-        let has_stalled = self.has_stalled();
+        let has_stalled = self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline);
         if has_stalled {
             self.close_gate();
             self.update_cluster_facts();

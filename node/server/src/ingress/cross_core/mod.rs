@@ -163,7 +163,7 @@ pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     OpenRequest { commit, is_untied: false, follows_writes: false }
 }
 
-/// Whether the reply to a transaction may have to wait for its other cores: for their files or replicas, or after a stall.
+/// Whether the reply to a transaction must wait until its other cores have passed it on to their files or replicas.
 fn replies_wait_for_siblings(env: &Env) -> bool {
     env.config().persistence.appendonly
         || env.config().ringmaster.synchronous_replication
