@@ -7,6 +7,7 @@
 use base::probe::{self, Mark};
 
 use crate::health::{DownReason, State};
+use crate::node::NodeIndex;
 use crate::state::Cluster;
 
 /// How long a master waits after a stall to hear whether it has been replaced, ms.
@@ -55,7 +56,16 @@ impl Cluster {
     /// Called last in each event.
     pub(crate) fn renew_stall_deadline(&mut self, now: u64) {
         let (myself, timeout) = (self.myself(), self.config.node_timeout);
-        let has_successor = myself.replicas.iter().any(|it| self.may_return_to_take_over(&self.nodes[*it]));
+        // The master that has just made way may be a replica already, without having said so.
+        let is_about_to_follow = |it: &NodeIndex| {
+            self.nodes[*it].is_master() && !self.nodes[*it].is_failed() && self.same_shard(*it, self.me)
+        };
+        let predecessor = self.predecessor.and_then(|(id, _)| self.nodes.find(id)).filter(is_about_to_follow);
+        let has_successor = myself
+            .replicas
+            .iter()
+            .chain(&predecessor)
+            .any(|it| self.may_return_to_take_over(&self.nodes[*it]));
         let is_at_risk = has_successor && myself.serves_slots() && !self.config.synchronous;
         // A timeout can be as short as the time between two ticks.
         self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));

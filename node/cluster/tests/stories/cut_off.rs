@@ -1,6 +1,6 @@
 //! A master that is cut off stops serving before it can be replaced, and no other master stops with it.
 
-use cluster::{Config, DownReason, State};
+use cluster::{Config, DownReason, FailoverMode, State};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -89,6 +89,14 @@ fn the_deadline_of_a_stalled_master_ends_before_it_is_flagged() {
         until(&mut net, "FAIL", 2 * timeout, is_flagged);
         assert!(net.now > deadline, "{case}");
     });
+}
+
+#[test]
+fn a_new_master_has_a_deadline_before_its_predecessor_has_said_that_it_follows() {
+    let mut net = Net::cluster(3, 1);
+    net.nodes[3].failover(FailoverMode::Takeover, "test", net.now).unwrap();
+    assert!(net.nodes[3].myself().is_master() && !net.nodes[3].has_replicas());
+    assert!(net.nodes[3].stall_deadline().is_some());
 }
 
 #[test]
