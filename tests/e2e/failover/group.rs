@@ -504,9 +504,12 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
 
 #[test]
 fn a_master_that_was_replaced_while_it_wrote_its_aof_acknowledges_no_lost_write() {
-    let [master, replica, _witness] =
+    let [master, replica, witness] =
         trio_with_cores(2, "--synchronous-replication no --enable-debug-command yes --appendonly yes");
     master.expect("SET b 0;WAIT 1 0", ":1");
+    for member in [&master, &replica, &witness] {
+        member.order("CONFIG SET cluster-node-timeout 3000", "+OK");
+    }
     let mut writer = login(master.process.port);
     assert_eq!(writer.line("DEBUG AOF-FLUSH-SLEEP 1000000"), Value::ok());
     writer.send(b"MULTI\r\nINCR b\r\nDEBUG LOG begun\r\nEXEC\r\n");

@@ -194,8 +194,8 @@ impl EventLoop {
                 replication::answer_waits(core);
             }
             // One of these steps may have been slow, or have closed the gate and so have run further commands.
-            if !core.notice_stall() && !group::must_stop_serving(core) && core.mesh.gates().begun() == pieces
-            {
+            core.notice_stall();
+            if !group::must_stop_serving(core) && core.mesh.gates().begun() == pieces {
                 return replication::hold_replies_after_stall(core);
             }
         }

@@ -116,8 +116,10 @@ fn run(core: &mut Core, now: u64) {
         *lock(&shared.group.report) = member.cluster.group_report(status.role != Role::Unknown);
     }
     if status != group.status {
-        *lock(&shared.group.status) = status;
+        let mut published = lock(&shared.group.status);
+        *published = status;
         shared.group.version.fetch_add(1, SeqCst);
+        drop(published);
         env.process().wake_cores();
     }
 }

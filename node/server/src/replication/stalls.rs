@@ -8,17 +8,15 @@ use crate::core::Core;
 use crate::replication::synchronous::drop_replies;
 
 impl Core {
-    /// Stops serving if this core has not run for so long that it may have been replaced. Returns whether it has.
+    /// Stops serving if this core has not run for so long that it may have been replaced.
     #[inline]
-    pub fn notice_stall(&mut self) -> bool {
-        let has_stalled = self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline);
-        if has_stalled {
+    pub fn notice_stall(&mut self) {
+        if self.cluster.stall_deadline().is_some_and(|deadline| self.env.bus_now() > deadline) {
             self.close_gate();
             self.update_cluster_facts();
             self.cluster.tick(self.env.bus_now());
             self.cluster_changed();
         }
-        has_stalled
     }
 }
 
