@@ -116,6 +116,11 @@ impl Claims {
         is_granted
     }
 
+    /// Whether `owner` has a claim that is granted.
+    pub fn is_granted(&self, owner: u16) -> bool {
+        self.0.iter().any(|claim| claim.owner == owner && claim.is_granted)
+    }
+
     /// Whether a claim on `cores` would wait, directly or behind others, for one whose owner `is_stalled`.
     pub fn is_behind(&self, cores: &CoreSet, is_stalled: impl Fn(u16) -> bool) -> bool {
         let mut needed = *cores;

@@ -26,7 +26,7 @@ use runtime::clock::TscInstant;
 pub use runtime::coordinator::CoreSet;
 use smallvec::SmallVec;
 use store::DbIndex;
-pub use turns::{Turns, end_turn};
+pub use turns::{Turns, accept_turn, end_turn};
 
 use crate::process::session::SessionId;
 

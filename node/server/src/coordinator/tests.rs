@@ -2,7 +2,7 @@
 
 use base::Slot;
 
-use crate::coordinator::{CoreSet, distinct};
+use crate::coordinator::{CoreSet, accept_turn, distinct, end_turn};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::session::SessionId;
@@ -36,6 +36,25 @@ fn a_request_that_cannot_pass_after_all_waits_for_its_turn_and_its_core_goes_on(
     assert!(begin(0, CoreSet::ALL) && begin(1, CoreSet::from_iter([1, 3])));
     assert!(!begin(2, CoreSet::from_iter([2, 3])));
     assert!(!cores[2].coordinator.has_lock() && !cores[2].coordinator.awaiting_turn.is_empty());
+}
+
+#[test]
+fn a_core_finds_its_turn_without_the_message_and_ignores_a_late_one() {
+    let mut cores = Core::siblings_for_test(2, |_| ());
+    let session = |core| SessionId { core, index: 0, generation: 0 };
+    assert_eq!(
+        [0, 1].map(|core| cores[usize::from(core)].begin_in_turn(session(core), &CoreSet::ALL)),
+        [Ok(true), Ok(false)]
+    );
+    accept_turn(&mut cores[1]);
+    assert!(!cores[1].coordinator.has_turn());
+    cores[0].end_cross_core(true);
+    end_turn(&mut cores[0]);
+    accept_turn(&mut cores[1]);
+    assert!(cores[1].coordinator.has_turn());
+    end_turn(&mut cores[1]);
+    cores[0].mesh.flush(drop);
+    assert!(cores[1].handle_messages() && !cores[1].coordinator.has_turn());
 }
 
 #[test]

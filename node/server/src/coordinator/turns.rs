@@ -79,11 +79,23 @@ impl Coordinator {
     }
 
     /// The turn has come to this core.
-    pub fn begin_turn(&mut self, clients: &mut Clients) {
+    fn begin_turn(&mut self, clients: &mut Clients) {
         (self.has_turn, self.wanted) = (true, CoreSet::default());
         mem::take(&mut self.awaiting_turn)
             .into_iter()
             .for_each(|session| clients.resume_postponed_one(session));
+    }
+}
+
+/// Begins the turn if it has come. The cron looks too, because the core that has passed it on may stall before it can say so.
+pub fn accept_turn(core: &mut Core) {
+    let Core { env, shared, clients, blocked, coordinator, .. } = core;
+    if !coordinator.has_turn
+        && !coordinator.awaiting_turn.is_empty()
+        && shared.turns.claims().is_granted(env.index())
+    {
+        coordinator.begin_turn(clients);
+        blocked.retry_postponed();
     }
 }
 

@@ -104,6 +104,7 @@ impl Core {
         blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();
+        crate::coordinator::accept_turn(self);
         if self.coordinator.take_retry(self.mesh.pulses().is_any_late(self.env.steady_ms())) {
             self.resume_paused();
         }

@@ -90,10 +90,7 @@ impl Core {
                     self.resume_paused();
                 }
                 Message::BusyCoreIsPromoted => scripts::abort_for_sibling(self, core),
-                Message::Turn => {
-                    self.coordinator.begin_turn(&mut self.clients);
-                    self.blocked.retry_postponed();
-                }
+                Message::Turn => crate::coordinator::accept_turn(self),
                 Message::Evict { waits } => self.eviction.note_charge(core, waits),
                 Message::Evicted => crate::eviction::end_wait(self),
                 Message::FreePages => defrag::free_pages_for(self, core),
