@@ -100,6 +100,17 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
     server.kill();
 }
 
+#[test]
+fn an_automatic_rewrite_that_has_failed_is_tried_again_without_a_further_write() {
+    let Some(disk) = SmallDisk::new(1200 << 10) else { return };
+    let mut server = server(&["--appendonly", "yes", "--rdbcompression", "no", "--dir", &disk.path()]);
+    let mut client = server.connect_when_ok();
+    client.call(&["SET", "k", &"x".repeat(700_000)]);
+    expect(&mut client, "CONFIG SET auto-aof-rewrite-min-size 100kb", "+OK");
+    wait_until("it has failed three times", || client.info("aof_rewrites_consecutive_failures") == "3");
+    server.kill();
+}
+
 /// Two cores whose AOFs leave less than 1.5 MB of `disk`, which has about 8 MB. Their rewrites take two seconds.
 fn nearly_full(disk: &SmallDisk) -> (Server, Client) {
     let dir = disk.path();

@@ -347,8 +347,10 @@ fn is_rewrite_due(core: &mut Core) -> bool {
         return is_urgent || has_space();
     }
     let growth = due_growth(core.env.config(), aof.base_bytes(), aof.current_bytes());
-    // Annotations alone are no reason: a rewrite would only add more.
-    let writer = aof.writer().filter(|writer| aof.state() == State::On && !writer.is_unused());
+    // Annotations alone are no reason: a rewrite would only add more. After a failure, the older files are still there.
+    let has_failed = !aof.rewrites.results().last_ok;
+    let writer =
+        aof.writer().filter(|writer| aof.state() == State::On && (has_failed || !writer.is_unused()));
     let Some((growth, writer)) = growth.zip(writer).filter(|_| has_space()) else { return false };
     let position = awaited.unwrap_or(writer.written());
     if writer.synced() < position {
