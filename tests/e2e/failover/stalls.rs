@@ -72,7 +72,7 @@ fn a_write_that_was_running_is_not_acknowledged_unless_the_successor_has_it() {
         writer.lines(
             ["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun", "DEBUG SLEEP 1"].map(String::from),
         );
-        replace_during_exec(&master, &replica, writer);
+        replace_during(&master, &replica, writer, "EXEC");
     }
 }
 
@@ -82,12 +82,41 @@ fn nor_is_one_whose_core_stalls_before_it_has_sent_it_to_its_replica() {
     let mut writer = master.client_on(0);
     writer.lines(["SET a 0", "WAIT 1 1", "MULTI", "INCR a", "DEBUG LOG begun"].map(String::from));
     assert_eq!(master.core(2).line("DEBUG AOF-FLUSH-SLEEP 1000000"), Value::ok());
-    replace_during_exec(&master, &replica, writer);
+    replace_during(&master, &replica, writer, "EXEC");
 }
 
-fn replace_during_exec(master: &Server, replica: &Process, mut writer: Client) {
-    writer.send(b"EXEC\r\n");
-    wait_until("the transaction runs", || master.process.log().contains("begun"));
+/// A script on the first core writes a key of the last, after it has run for so many microseconds.
+fn leave_tag(client_core: u16, after_us: u32) {
+    let (master, replica) = last_core_with_replica("yes");
+    let mut writer = master.client_on(client_core);
+    let settings = "CONFIG SET ingress-parallel-scripts tagged busy-reply-threshold 100";
+    writer.lines([settings, "SET a 0", "WAIT 1 1"].map(String::from));
+    assert_eq!(master.core(2).line("DEBUG AOF-FLUSH-SLEEP 1000000"), Value::ok());
+    let script = format!(
+        "local start = os.clock() while os.clock() - start < {after_us} / 1e6 do end \
+         redis.call('INCR', ARGV[1]:lower()) redis.log(redis.LOG_WARNING, 'begun') return 1"
+    );
+    replace_during(&master, &replica, writer, &format!("EVAL \"{script}\" 1 {{b}}x A"));
+}
+
+#[test]
+fn nor_is_a_script_that_has_left_its_tag_for_such_a_core() {
+    leave_tag(0, 0);
+}
+
+#[test]
+fn nor_is_a_forwarded_script_that_has_left_its_tag() {
+    leave_tag(1, 0);
+}
+
+#[test]
+fn nor_is_a_suspended_script_that_has_left_its_tag() {
+    leave_tag(0, 200_000);
+}
+
+fn replace_during(master: &Server, replica: &Process, mut writer: Client, request: &str) {
+    writer.send(format!("{request}\r\n").as_bytes());
+    wait_until("the request runs", || master.process.log().contains("begun"));
     freeze_and_replace(&master.process, replica);
     master.process.thaw();
     if let Some(reply) = writer.read() {

@@ -49,6 +49,11 @@ impl Core {
         distinct(self.coordinator.held.iter().copied().chain([self.env.index()]))
     }
 
+    /// The cores that the open transaction may have used. A script that was suspended has let go of them meanwhile.
+    pub fn cores_used(&self) -> Cores {
+        if self.coordinator.is_suspended { self.claimed_cores() } else { self.cores_of_transaction() }
+    }
+
     /// Like [`Core::begin_on`], for a request of this client. Returns false if that must be postponed until the turn comes.
     pub fn begin_in_turn(&mut self, session: SessionId, cores: &CoreSet) -> Result<bool, Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;

@@ -246,8 +246,9 @@ impl Core {
             Next::RunHere if is_exec(command) => self.run_exec(client, command, args),
             Next::RunHere => self.call(client, command, args, slot),
             Next::RunScript => {
+                let mark = client.reply().mark();
                 let outcome = self.call(client, command, args, slot);
-                ingress::finish_script(self);
+                ingress::finish_own_script(self, client, mark);
                 outcome
             }
             Next::TurnAway(obstacle) => self.turn_away(client, command, obstacle),

@@ -74,10 +74,6 @@ pub fn forward(
             core.telemetry.count_forwarded();
         }
         core.ingress.outbox.add(client, core_index, header, args);
-    } else if core_index == header.session.core {
-        run_here_later(core, &header, args);
-        // The next command for this slot would run at once.
-        client.set_ahead(Ahead::Unordered);
     } else if is_large && warrant.is_none() {
         core.ingress.large_request =
             Some((core_index, header, (0..args.len()).map(|i| args.to_bytes(i)).collect()));

@@ -51,7 +51,7 @@ pub use log_order::{order_command, resume_settled};
 pub use queued::{run_pieces, submit_pipelines};
 pub use request::{Next, Path, choose_path, review_path, run_request, vote};
 use resp::Reply;
-pub use slot_scripts::{finish_script, request_confirmations};
+pub use slot_scripts::{finish_own_script, request_confirmations};
 pub use watch::watch_on_process;
 
 use crate::coordinator::Cores;

@@ -16,10 +16,9 @@ use crate::exec::admission;
 use crate::ingress::cross_core::{self, OpenRequest, counts_moving_keys, serves_settled};
 use crate::ingress::fan_out::{plan_of_request, run_on_process};
 use crate::ingress::forward::LARGE_REQUEST;
-use crate::ingress::forward::{Via, forward};
 use crate::ingress::log_order::{follows_earlier, may_write, predecessor};
 use crate::ingress::queued;
-use crate::ingress::slot_scripts::{begin_script, is_undisturbed, may_await_siblings};
+use crate::ingress::slot_scripts::{begin_script, is_undisturbed};
 use crate::process::CoreState;
 use crate::route::{self, KeySlots};
 use crate::scripts::ScriptKeys;
@@ -31,7 +30,7 @@ pub enum Next {
     Done(CommandResult),
     /// Run it on this core.
     RunHere,
-    /// The same, and call [`finish_script`](crate::ingress::finish_script).
+    /// The same, and call [`finish_own_script`](crate::ingress::finish_own_script).
     RunScript,
     /// Postpone or reject it.
     TurnAway(Obstacle),
@@ -195,9 +194,6 @@ pub fn run_request(
         return Next::TurnAway(Obstacle::Later);
     }
     if let Some(slot) = slot.filter(|_| command.is_script()) {
-        if may_await_siblings(core, command, args) {
-            return Next::Done(forward(core, client, command, args, slot, core.env.index(), Via::Mesh));
-        }
         let context = core.exec_context(client);
         return begin_script(core, command, args, slot, context)
             .map_or_else(Next::TurnAway, |()| Next::RunScript);

@@ -7,17 +7,19 @@ use base::Slot;
 use commands::Args;
 use commands::table::CommandRef;
 use config::ParallelScripts;
+use resp::Reply;
 
+use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::gather::confirmation;
 use crate::command::Obstacle;
 use crate::core::Core;
 use crate::ingress::answer;
-use crate::ingress::cross_core::{admit_command, end_or_suspend};
+use crate::ingress::cross_core::{admit_command, end_or_suspend, hold_reply, open_request};
 use crate::process::CoreState;
 use crate::propagation::batch::PropagationBatch;
 use crate::route::{is_moving, serving_core};
-use crate::scripts::{ScriptKeys, Slots};
+use crate::scripts::{ScriptKeys, Slots, may_yet_leave};
 use crate::telemetry::Way;
 
 /// Whether a tagged script can expect to run on the core of `slot`, although other slots may be moving.
@@ -29,18 +31,13 @@ pub(super) fn is_undisturbed(core: &Core, slot: Slot) -> bool {
             && owner().is_some_and(|owner| core.mesh.gates().shows(owner, slot))
 }
 
-/// Whether a script may need [`request_confirmations`]. It then runs as a forwarded one, even on the core of its client.
-pub(super) fn may_await_siblings(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
-    core.cluster.config().synchronous
-        && core.env.process().core_count() > 1
-        && core.scripting.keys_of(core.env.config(), command, args) == ScriptKeys::Tagged
-}
-
-/// Has the reply of a forwarded script that has taken the lock wait for the in-sync replicas of all cores. Each core holds
-/// its answer until these have its writes.
+/// Has the reply of a forwarded script that has taken the lock wait for the replicas of its other cores. Each of these holds
+/// its answer like any reply of its own.
 pub fn request_confirmations(core: &mut Core, context: ExecContext) {
-    if let Some(reply_seq) = context.reply_seq.filter(|_| core.cluster.config().synchronous) {
-        let cores = core.all_cores();
+    let is_replicated =
+        core.cluster.config().synchronous || core.env.process().any_core(CoreState::HasReplicas);
+    if let Some(reply_seq) = context.reply_seq.filter(|_| is_replicated) {
+        let cores = core.cores_used();
         core.on_cores(&cores, |core| {
             answer(core, context.session, reply_seq, &confirmation(cores.len() as u16))
         });
@@ -89,8 +86,23 @@ pub(super) fn may_be_stopped(core: &Core, may_leave: bool) -> bool {
         || process.is_starting()
 }
 
+/// Like [`finish_script`], for a `client` of this core. If the script has taken the lock, or may yet, its reply waits like that of
+/// any cross-core transaction. It begins at `mark`.
+#[inline]
+pub fn finish_own_script(core: &mut Core, client: &mut Client, mark: resp::Mark) {
+    if core.coordinator.has_lock() || may_yet_leave(core) {
+        let (mut reply, output) = (Reply::default(), client.reply_mut());
+        reply.append_part(output, mark, output.mark());
+        output.truncate(mark);
+        let request = open_request(core, client);
+        client.reply_mut().append(&reply);
+        hold_reply(core, client, &request);
+    }
+    finish_script(core);
+}
+
 /// Call this when the script has ended or is suspended.
-pub fn finish_script(core: &mut Core) {
+pub(super) fn finish_script(core: &mut Core) {
     if core.coordinator.is_open() {
         end_or_suspend(core, true);
     } else if core.scripting.is_suspended() {

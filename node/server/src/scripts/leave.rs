@@ -46,6 +46,12 @@ pub fn is_in_script(core: &Core) -> bool {
     core.scripting.is_busy() || core.mesh.gates().is_reserved(core.env.index())
 }
 
+/// Whether a script is suspended that has begun without the lock on all cores, and has not left its slots so far.
+#[inline]
+pub fn may_yet_leave(core: &Core) -> bool {
+    core.scripting.is_suspended() && !core.scripting.reserved.is_empty()
+}
+
 /// Fails the rest of a transaction whose script has let go of its cores, and has given up waiting for the lock.
 #[inline]
 pub fn check_lock_is_kept(core: &Core) -> CommandResult {

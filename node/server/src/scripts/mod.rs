@@ -62,7 +62,7 @@ use crate::process::session::SessionId;
 use crate::process::{REDIS_VERSION, random_u64};
 pub use crate::scripts::confined::ScriptKeys;
 pub use crate::scripts::internal_client::{take_client, with_internal_client};
-pub use crate::scripts::leave::{Slots, check_lock_is_kept, end_reservation, is_in_script};
+pub use crate::scripts::leave::{Slots, check_lock_is_kept, end_reservation, is_in_script, may_yet_leave};
 pub use crate::scripts::nested::NOT_LOCAL;
 pub use crate::scripts::prepare::is_function;
 pub use crate::scripts::prepare::run_script;

@@ -50,7 +50,7 @@ use crate::ingress::queued::is_message;
 use crate::process::CoreState;
 use crate::process::env::Env;
 use crate::route;
-use crate::scripts::{ScriptKeys, end_reservation, set_siblings_busy};
+use crate::scripts::{ScriptKeys, end_reservation, may_yet_leave, set_siblings_busy};
 use crate::writes::end_watches;
 
 /// A request whose cross-core transaction has begun.
@@ -158,7 +158,7 @@ fn each_command(
 pub fn open_request(core: &mut Core, client: &mut Client) -> OpenRequest {
     // The reply also follows the invalidations that the siblings send.
     let siblings_follow = replies_wait_for_siblings(&core.env) || core.tracking.of(client.index()).is_some();
-    let waits = core.coordinator.has_lock() && siblings_follow && !client.is_muted();
+    let waits = (core.coordinator.has_lock() || may_yet_leave(core)) && siblings_follow && !client.is_muted();
     let commit = waits.then(|| core.clients.reserve_reply(client, ReplyEntry::Commit(0)));
     OpenRequest { commit, is_untied: false, follows_writes: false }
 }
@@ -172,9 +172,19 @@ fn replies_wait_for_siblings(env: &Env) -> bool {
 
 /// Ends the transaction of a request that has run. If its script is suspended, the transaction is suspended too.
 pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequest) {
-    let (session, suspended) = (client.session(), core.scripting.running_kind());
-    if let Some(reply_seq) = request.commit.filter(|_| client.has_reply_queue()) {
-        let missing = if suspended.is_some() { 1 } else { core.end_commands(session, true) };
+    hold_reply(core, client, &request);
+    if request.follows_writes {
+        core.blocked.leave_to_transactions(client.session());
+    }
+    end_or_suspend(core, !client.is_blocked());
+}
+
+/// Has the reply of a request that has run, or whose script is suspended, wait for its other cores.
+pub(super) fn hold_reply(core: &mut Core, client: &mut Client, request: &OpenRequest) {
+    let Some(reply_seq) = request.commit else { return };
+    let (session, is_suspended) = (client.session(), core.scripting.is_running());
+    if client.has_reply_queue() {
+        let missing = if is_suspended { 1 } else { core.end_commands(session, true) };
         core.request_commits(session, reply_seq);
         if request.is_untied && missing > 0 && core.env.config().persistence.appendonly {
             client.set_ahead(Ahead::Unordered);
@@ -182,13 +192,9 @@ pub fn finish_cross_core(core: &mut Core, client: &mut Client, request: OpenRequ
         client.expect_commits(reply_seq, missing);
         core.clients.release_ready(client);
     }
-    if let Some(reply_seq) = request.commit.filter(|_| suspended.is_some()) {
+    if is_suspended {
         core.request_commits_later(session, reply_seq);
     }
-    if request.follows_writes {
-        core.blocked.leave_to_transactions(session);
-    }
-    end_or_suspend(core, !client.is_blocked());
 }
 
 pub(super) fn end_or_suspend(core: &mut Core, serves_blocked: bool) {
