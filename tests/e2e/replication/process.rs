@@ -4,9 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use kit::{Value, standalone_peer, wait_until};
+use kit::{Value, free_ports, standalone_peer, wait_until};
 
 use crate::one_server::{Server, expect, next, send};
+use crate::tls::TestAuthority;
 
 pub fn follow(replica: &Server, master: u16) {
     let mut client = replica.client();
@@ -88,6 +89,27 @@ fn writes_reach_a_replica_while_the_core_with_its_connection_is_busy() {
     for (_, key) in writers {
         wait_until("the replica has all", || copy.line(&format!("GET {key}")).text() == "500");
     }
+}
+
+#[test]
+fn a_core_that_stalls_before_it_wakes_the_core_of_a_tls_replica_delays_no_other_write() {
+    let (paper, port) = (TestAuthority::new(), free_ports(1));
+    let [own, key, ca] = ["own.crt", "own.key", "ca.crt"].map(|name| paper.path(name));
+    let files = ["--tls-cert-file", &own, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];
+    let start = |cores, more: &[&str]| Server::start(cores, &[&files, more].concat());
+    let master = start(3, &["--appendonly", "yes", "--ingress-tls-port", &port.to_string()]);
+    let replica = start(1, &["--tls-replication", "yes"]);
+    follow(&replica, port);
+    let [sender, slow, third] = [0, 1, 2].map(|step| (sender_of(&master) + step) % 3);
+    let [slow_key, key] = [slow, third].map(|core| ["b", "c", "a"][usize::from(core)]);
+    let (mut slow, mut writer) = (master.core(slow), master.client_on(third));
+    // Its cron would find the write too, but later.
+    expect(&mut master.core(sender), "DEBUG PAUSE-CRON 1", "+OK");
+    expect(&mut writer, &format!("CONFIG SET repl-ping-replica-period 1000;SET {key} 0;WAIT 1 0"), ":1");
+    expect(&mut slow, "DEBUG AOF-FLUSH-SLEEP 1000000000", "+OK");
+    send(&mut slow, &format!("SET {slow_key} 1;DEBUG LOG stalls"));
+    wait_until("it stalls", || master.process.log().contains("LOG: stalls"));
+    (1..=500).for_each(|count| expect(&mut writer, &format!("INCR {key}"), &format!(":{count}")));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Tests of the coordinator that need no second thread.
 
+use std::time::Duration;
+
 use base::Slot;
 
 use crate::coordinator::{CoreSet, accept_turn, distinct, end_turn};
@@ -50,7 +52,8 @@ fn a_core_finds_its_turn_without_the_message_and_ignores_a_late_one() {
     assert!(!cores[1].coordinator.has_turn());
     cores[0].end_cross_core(true);
     end_turn(&mut cores[0]);
-    accept_turn(&mut cores[1]);
+    cores[0].mesh.pulses().beat(0, Duration::ZERO, false);
+    cores[1].run_short_tasks(Duration::ZERO);
     assert!(cores[1].coordinator.has_turn());
     end_turn(&mut cores[1]);
     cores[0].mesh.flush(drop);

@@ -73,9 +73,9 @@ impl Coordinator {
         self.lock_timed_out || !self.awaiting_turn.is_empty()
     }
 
-    /// For the cron: whether these clients must try again.
-    pub fn take_retry(&mut self, is_any_late: bool) -> bool {
-        mem::take(&mut self.lock_timed_out) || is_any_late && !self.awaiting_turn.is_empty()
+    /// For the cron: whether a client has given up waiting for the lock, and must try again.
+    pub fn take_timeout(&mut self) -> bool {
+        mem::take(&mut self.lock_timed_out)
     }
 
     /// The turn has come to this core.
@@ -87,7 +87,7 @@ impl Coordinator {
     }
 }
 
-/// Begins the turn if it has come. The cron looks too, because the core that has passed it on may stall before it can say so.
+/// Begins the turn if it has come.
 pub fn accept_turn(core: &mut Core) {
     let Core { env, shared, clients, blocked, coordinator, .. } = core;
     if !coordinator.has_turn

@@ -63,6 +63,7 @@ impl Core {
         !self.has_client_deadline()
             && !self.loading.is_loading()
             && !may_expire
+            && !self.pause.is_throttled()
             && self.replication.waits().is_empty()
             && !self.replication.awaits_confirmation()
             && !self.ingress.has_lent_replies()
@@ -98,15 +99,14 @@ impl Core {
     }
 
     /// The short work of each run. `since` is the time since the last run.
-    fn run_short_tasks(&mut self, since: Duration) {
+    pub fn run_short_tasks(&mut self, since: Duration) {
         let start = TscInstant::now();
         self.update_clock();
         blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();
-        crate::coordinator::accept_turn(self);
-        if self.coordinator.take_retry(self.mesh.pulses().is_any_late(self.env.steady_ms())) {
-            self.resume_paused();
+        if self.coordinator.take_timeout() | self.mesh.pulses().is_any_late(self.env.steady_ms()) {
+            self.do_without_messages();
         }
         self.telemetry.stop_hot_keys_if_due(&self.env);
         self.run_cluster_timers();
@@ -162,6 +162,15 @@ impl Core {
             replication::cron(self);
         }
         self.telemetry.count_cron_run(start.elapsed_ns());
+    }
+
+    /// A core sends its messages and wake-ups at the end of its iteration. If it stalls before that, they must not keep
+    /// requests waiting that need nothing else of it.
+    fn do_without_messages(&mut self) {
+        crate::coordinator::accept_turn(self);
+        self.replication.note_process_change();
+        self.mesh.wake_for_pieces();
+        self.resume_paused();
     }
 
     /// Resumes clients when a pause has expired (`client::pause`).

@@ -390,6 +390,15 @@ impl<M: Payload> Mesh<M> {
         self.address(core).into_iter().for_each(|peer| peer.must_wake = true);
     }
 
+    /// The same for all siblings that have pieces to run.
+    pub fn wake_for_pieces(&mut self) {
+        for core in self.siblings() {
+            if self.gates.has_pieces_for(core) {
+                self.wake(core);
+            }
+        }
+    }
+
     /// Whether a sibling gets something in this iteration.
     pub fn has_outgoing_for(&self, core: u16) -> bool {
         self.any_of(self.addressed & bit_of(core.into()), PeerQueue::has_outgoing)

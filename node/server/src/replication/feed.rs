@@ -205,6 +205,9 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
         let Stream { replicas, backlog, .. } = &mut shared.stream;
         replicas.changes += u64::from(has_news);
         let change = replicas.changes;
+        // A process that follows a master acknowledges no writes.
+        let has_replies = has_news && shared.source.is_none();
+        let may_begin_to_wait = has_replies && replicas.stalled.iter().all(|(other, _)| other != core_index);
         for replica in replicas.connections_mut() {
             let is_stuck = || core.mesh.pulses().is_late(replica.core, core.env.steady_ms());
             if replica.core == *core_index {
@@ -220,12 +223,14 @@ fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_a
                 core.telemetry.count_write(sent, true);
                 // Nothing tells this core when the socket has room for the rest.
                 *is_polling |= senders::limit(replica, now).is_some();
+            } else if may_begin_to_wait && senders::limit(replica, now).is_some() {
+                // It may only be asleep, if the core that had to wake it has stalled.
+                core.mesh.send(replica.core, || Message::ProcessStreamChanged);
             }
         }
         let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
         core.held_replies.pass(Source::Senders, passed);
-        // A process that follows a master acknowledges no writes.
-        if has_news && shared.source.is_none() {
+        if has_replies {
             core.held_replies.require(Source::Senders, change);
         }
         let stalled = &mut replicas.stalled;

@@ -136,13 +136,13 @@ fn admit_or_pass(core: &mut Core, listener: &Listener, socket: OwnedFd, turn: &m
     let (kind, needs_tls) = (listener.kind(&core.env), listener.needs_tls(core.env.config()));
     let mut next = || {
         *turn = (*turn + 1) % core.env.process().core_count() as u16;
-        Some(*turn).filter(|core_index| *core_index != core.env.index())
+        let is_late = core.mesh.pulses().is_late(*turn, core.env.steady_ms());
+        Some(*turn).filter(|core_index| *core_index != core.env.index() && !is_late)
     };
     let sibling = match kind {
         ListenerKind::UnixIngress => next(),
         ListenerKind::Ingress if core.env.config().ringmaster.ingress_move_clients => {
-            let (pulses, now_ms) = (core.mesh.pulses(), core.env.steady_ms());
-            better_core(&core.env, &core.clients, &socket, next().filter(|it| !pulses.is_late(*it, now_ms)))
+            better_core(&core.env, &core.clients, &socket, next())
         }
         _ => None,
     };
