@@ -300,8 +300,9 @@ impl Cluster {
                 self.save_later(!self.nodes[giver].sibling);
             }
             if owner == self.me {
-                // With a new epoch, the other nodes accept the new owner instead of the old one.
-                if self.bump_epoch() {
+                // With a new epoch, the other nodes accept the new owner instead of the old one. But that epoch would also
+                // take all slots from a successor, so a replaced master relies on the source to give the slot up.
+                if !self.may_lose_slots_to_successor() && self.bump_epoch() {
                     self.log_notice(format!("ConfigEpoch updated after importing slot {slot}"));
                 }
                 self.broadcast_pong(now);

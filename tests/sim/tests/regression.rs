@@ -126,6 +126,12 @@ fn a_successor_does_not_reclaim_what_its_master_had_given_away() {
     check_moves(9_011_800, Options { masters: 3, replicas: 1, ..Options::of_seed(9_011_800) });
 }
 
+/// With `--small`. A replaced master ended an import with a new epoch, while its successor was granting all its slots.
+#[test]
+fn a_replaced_master_does_not_outbid_its_successor_for_an_import() {
+    check_moves(9_011_971, Options { masters: 5, replicas: 1, ..Options::of_seed(9_011_971) });
+}
+
 /// With `--small`. An import ended without its keys, because the failed successor of its source had never been heard.
 #[test]
 fn an_import_waits_for_the_successor_of_its_source() {

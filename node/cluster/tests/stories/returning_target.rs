@@ -4,7 +4,7 @@ use base::Slot;
 use cluster::Stored;
 
 use crate::kit::Net;
-use crate::moves::{grant_and_take, has_deleted, is_served_by};
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 use crate::moves_and_failovers::{TARGET_REPLICA, prepared};
 
 const TARGET: usize = 2;
@@ -45,6 +45,29 @@ fn it_does_not_serve_a_slot_that_its_successor_will_take() {
         assert!(is_served_by(&net, slot, TARGET_REPLICA) && !has_deleted(&net, TARGET_REPLICA, slot));
         assert!(net.nodes[TARGET].myself().is_replica() && net.nodes[TARGET].is_ok());
     }
+}
+
+#[test]
+fn it_ends_an_import_without_a_new_epoch_that_would_outbid_its_successor() {
+    let mut net = Net::cluster(5, 5);
+    let ([imported], [source, target, third]) = (first_slot(&net, 1), [1, TARGET, 0].map(|i| net.id(i)));
+    net.ok(TARGET, &format!("SETSLOT {imported} IMPORTING {source}"));
+    net.silent = [TARGET].into();
+    net.advance(4000);
+    // The successor claims none of its slots while it is granting them.
+    let slots = Vec::from_iter(net.nodes[TARGET_REPLICA].myself().slots.iter());
+    net.with(TARGET_REPLICA, |node, now| _ = node.grant_slots(&slots, third, now));
+    net.advance(1000);
+    net.silent.clear();
+    net.advance(1000);
+    // The source still claims the slot until it is told.
+    for node in [TARGET, 1] {
+        net.ok(node, &format!("SETSLOT {imported} NODE {target}"));
+        net.advance(1000);
+    }
+    net.advance(30_000);
+    assert!(is_served_by(&net, slots[0], TARGET_REPLICA) && !has_deleted(&net, TARGET_REPLICA, slots[0]));
+    assert!(is_served_by(&net, imported, TARGET) && !has_deleted(&net, TARGET, imported));
 }
 
 #[test]
