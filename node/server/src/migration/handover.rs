@@ -135,6 +135,7 @@ fn check_handover(core: &Core, slots: &[Slot], to: u16) -> Result<(), Error> {
     if is_recorded(&core.propagation, &core.cluster) {
         return Err(RECORDED);
     }
+    check_not_replaced(&core.cluster)?;
     core.cluster.check_handover(slots, core.mesh.node_id(to)).map_err(refusal)
 }
 
@@ -178,7 +179,7 @@ pub fn handover_taken(core: &mut Core, name: NodeId) {
 }
 
 /// Takes over slots from the sibling `from`, or takes back slots that it refused. Refuses them if this core is a
-/// replica, has replicas, has an append-only file or is loading.
+/// replica, was replaced by one, has replicas, has an append-only file or is loading.
 pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     let Some(handover) = accept_or_return(core, from, handover) else { return };
     let Handover { name, epoch, slots: numbers, tables, blocked, returned, .. } = *handover;
@@ -221,7 +222,8 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
 
 /// Sends the slots back if this core cannot take them. Its own slots it always takes back.
 fn accept_or_return(core: &mut Core, from: u16, mut handover: Box<Handover>) -> Option<Box<Handover>> {
-    let is_master = core.cluster.myself().is_master();
+    // The epoch of its claim would also take slots from a successor.
+    let is_master = core.cluster.myself().is_master() && !core.cluster.may_be_replaced();
     if handover.returned {
         core.data.close_handover();
         return Some(handover);

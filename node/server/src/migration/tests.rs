@@ -4,6 +4,7 @@ use std::fs;
 
 use base::key_slot;
 use bytes::Bytes;
+use cluster::{Cluster, Random};
 
 use super::atomic::begin_export;
 use super::*;
@@ -364,4 +365,20 @@ fn a_blocked_move_does_not_create_a_destination_that_may_have_left() {
     assert_eq!(source.request(0, "EXEC"), "*2 :1 :1");
     assert!(source.output(waiter).starts_with("-TRYAGAIN"));
     assert_eq!(source.request(0, "LLEN {b}from"), ":1");
+}
+
+#[test]
+fn a_core_that_was_replaced_neither_gives_nor_takes_tables() {
+    let Pair { source, target, _folder } = &mut Pair::new();
+    let (old, now) = (&target.cluster, target.env.bus_now());
+    let (id, shard) = ("f".repeat(40), old.myself().shard_id);
+    let successor = format!("{id} 127.0.0.2:7000@17000,,shard-id={shard} master - 0 0 99 connected\n");
+    let text = successor + &old.nodes_conf();
+    target.cluster = Cluster::load(&text, old.config().clone(), Random::from_number(1), now).unwrap();
+    let ids = target.mesh.node_ids().to_vec();
+    target.cluster.set_siblings(ids, now);
+    assert_eq!(hand_over(target, &[key_slot(b"a")], 0).unwrap_err().code(), "CLUSTERDOWN");
+    hand_over(source, &[SLOT], 1).unwrap();
+    source.mesh.send_early();
+    assert!(take_arrived_slots(target) && !target.cluster.serves(SLOT));
 }
