@@ -101,3 +101,16 @@ fn that_client_is_served_when_the_core_is_released() {
     expect(&mut other, "RPUSH a job", ":1");
     assert_eq!(next(&mut worker), "job");
 }
+
+#[test]
+fn a_paused_write_outlasts_a_script_that_keeps_all_cores_busy() {
+    let server = Server::start(2, &["--busy-reply-threshold", "10"]);
+    let [mut admin, mut writer] = [0; 2].map(|core| server.client_on(core));
+    expect(&mut admin, "CLIENT PAUSE 100000 WRITE", "+OK");
+    send(&mut writer, "SET b 1");
+    wait_until("it waits", || admin.info("blocked_clients") == "1");
+    let script = "local start = os.clock() while os.clock() - start < 0.3 do end return redis.call('DBSIZE')";
+    assert_eq!(admin.call(&["EVAL_RO", script, "0"]), Value::Integer(0));
+    expect(&mut admin, "CLIENT UNPAUSE", "+OK");
+    assert_eq!(writer.read(), Some(Value::ok()));
+}

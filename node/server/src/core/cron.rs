@@ -105,7 +105,11 @@ impl Core {
         blocking::time_out_blocked(self);
         replication::answer_waits(self);
         self.end_pause();
-        if self.coordinator.take_timeout() | self.mesh.pulses().is_any_late(self.env.steady_ms()) {
+        // The cores of a suspended script count as late, and paused clients would get BUSY.
+        let may_retry = !self.scripting.is_busy() || self.coordinator.has_waiting_clients();
+        if self.coordinator.take_timeout()
+            | (may_retry && self.mesh.pulses().is_any_late(self.env.steady_ms()))
+        {
             self.do_without_messages();
         }
         self.telemetry.stop_hot_keys_if_due(&self.env);
