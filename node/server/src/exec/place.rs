@@ -91,6 +91,12 @@ pub fn place_request(
     Ok(Place::Here(Some(slot)))
 }
 
+/// Whether earlier commands of the client may still be following `slot` to its new core.
+#[inline(always)]
+fn may_follow_slot(core: &Core, client: &Client, slot: Slot) -> bool {
+    core.migration.waits_for_barrier(slot) && client.has_reply_queue()
+}
+
 /// Whether this core may run a request now, or pass it on.
 #[inline(always)]
 pub fn check_place(
@@ -100,8 +106,7 @@ pub fn check_place(
     args: &Args<'_>,
     place: Place,
 ) -> Result<(), Obstacle> {
-    // Earlier commands of the client may still be following the slot.
-    let is_moving = |slot| core.migration.waits_for_barrier(slot) && client.has_reply_queue();
+    let is_moving = |slot| may_follow_slot(core, client, slot);
     match place {
         Place::Here(slot) => check_owner(
             core,
@@ -129,7 +134,7 @@ pub fn check_transaction(core: &Core, client: &Client, exec: CommandRef) -> Resu
     let mut is_migrating = false;
     if let Some(slot) = transaction.slot() {
         route_transaction(core, client, transaction, exec, slot)?;
-        if client.is_ingress() && core.migration.waits_for_barrier(slot) {
+        if may_follow_slot(core, client, slot) {
             return Err(Obstacle::Later);
         }
         is_migrating = transaction.has_writes() && core.migration.holds_writes_in(slot)

@@ -190,7 +190,8 @@ pub fn run_request(
     if standalone::refuses(&core.env, client.origin(), command) {
         return Next::RunHere;
     }
-    if is_census(client, command) && !core.env.process().client_moves().begin_census(core.env.bus_now()) {
+    if is_census(client, command, args) && !core.env.process().client_moves().begin_census(core.env.bus_now())
+    {
         return Next::TurnAway(Obstacle::Later);
     }
     if let Some(slot) = slot.filter(|_| command.is_script()) {
@@ -248,8 +249,11 @@ pub fn vote(core: &Core, client: &mut Client, command: CommandRef, args: &Args<'
 }
 
 /// Whether a request looks for clients on all cores.
-fn is_census(client: &Client, command: CommandRef) -> bool {
+fn is_census(client: &Client, command: CommandRef, args: &Args<'_>) -> bool {
     use ServerCommand::{ClientKill, ClientList, ClientTracking, ClientUnblock};
+    if let Run::Server(ClientTracking) = command.run {
+        return (3..args.len()).any(|at| args.is(at, "redirect"));
+    }
     runs_any(client, command, |row| {
         matches!(row.run, Run::Server(ClientKill | ClientList | ClientTracking | ClientUnblock))
     })

@@ -586,3 +586,11 @@ fn a_burst_of_notifications_fits_into_the_queue_to_a_sibling() {
     let events = keys.map(|key| format!("*3 $7 message $18 __keyevent@0__:set $7 {key}"));
     assert!(pair.exchange() == Vec::from_iter(events).join(" "));
 }
+
+#[test]
+fn tracking_waits_for_a_moving_connection_only_if_it_names_another_client() {
+    let mut pair = Pair::new(|_| ());
+    pair.cores[0].env.process().client_moves().begin(1, 0);
+    assert_eq!(pair.send("CLIENT TRACKING ON"), "+OK");
+    assert_eq!(pair.send("CLIENT TRACKING ON REDIRECT 2"), "");
+}

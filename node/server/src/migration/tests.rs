@@ -316,6 +316,15 @@ fn ingress_commands_wait_until_the_barrier_has_passed_the_old_owner() {
 }
 
 #[test]
+fn a_transaction_without_earlier_commands_does_not_wait_for_the_old_owner() {
+    let Pair { source, target, .. } = &mut Pair::new();
+    slots_moved(source, target.cluster.my_id(), source.cluster.my_id(), &[SLOT]);
+    let client = source.connect_to(ListenerKind::Ingress);
+    let replies = ["MULTI", "SET b 1", "EXEC"].map(|line| source.request(client, line));
+    assert!(source.migration.waits_for_barrier(SLOT) && replies[2].ends_with("+OK"), "{replies:?}");
+}
+
+#[test]
 fn a_core_is_not_empty_while_its_keys_may_come_back() {
     let Pair { mut source, target, _folder } = Pair::new();
     source.request(0, "SET b 1");
