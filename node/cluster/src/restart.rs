@@ -281,9 +281,19 @@ impl Cluster {
     /// Whether a restarted `master` is right to take the data of this replica for newer.
     fn has_newer_data_than(&self, master: &Node, request: &Heartbeat) -> bool {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
-        // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
-        let may_be_newer = has_followed || self.has_live_data && master.has_unranked_data;
+        // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age, unless
+        // the snapshot of the master is an earlier state of the same history.
+        let is_known = self.has_live_data || self.continues_snapshot(request);
+        let may_be_newer = has_followed || is_known && master.has_unranked_data;
         self.replication.offset > 0 && may_be_newer && !self.is_behind_snapshot(request)
+    }
+
+    fn continues_snapshot(&self, request: &Heartbeat) -> bool {
+        let own = self.replication.position;
+        let continues = |saved: &Position| own.generation == saved.generation && own.offset > saved.offset;
+        own.generation != 0
+            && !self.config.is_group
+            && request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if continues(at)))
     }
 
     fn is_behind_snapshot(&self, request: &Heartbeat) -> bool {

@@ -1,7 +1,7 @@
 //! Node failures: suspicion, FAIL, election, promotion and return.
 
 use crate::kit::{Net, config};
-use cluster::{Cluster, Config, Effect, Flags, NoFailover, Random, State, wire};
+use cluster::{Cluster, Config, Effect, Flags, NoFailover, Random, State, Stored, wire};
 
 /// Advances the time until the condition holds, and returns how long that took, ms.
 pub fn until(net: &mut Net, what: &str, limit: u64, condition: impl Fn(&Net) -> bool) -> u64 {
@@ -201,6 +201,23 @@ fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successo
         });
         until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
         assert!(net.nodes[winner].myself().is_master(), "{saved} {is_unranked}");
+    }
+}
+
+#[test]
+fn a_predecessor_that_has_restarted_too_takes_over_if_it_has_more_of_the_same_history() {
+    // The snapshot of the successor has the generation 5 and the offset 100.
+    for (generation, offset, winner) in [(5, 101, 0), (5, 100, 3), (6, 101, 3)] {
+        let mut net = Net::cluster(3, 3);
+        net.ok(3, "failover force");
+        until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
+        net.restart_with(&[(0, Stored::Snapshot), (3, Stored::Snapshot)]);
+        net.offsets.extend([(0, offset), (3, 100)]);
+        net.generations.extend([(0, generation), (3, 5)]);
+        net.advance(50);
+        net.with(3, |node, now| node.unranked_data_loaded(now));
+        until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
+        assert!(net.nodes[winner].myself().is_master(), "{generation} {offset}");
     }
 }
 
