@@ -49,6 +49,7 @@ impl Cluster {
         // The offsets of a server that the group follows can start over at any time.
         self.loaded_position =
             if self.roster().source.is_none() { self.replication.position } else { Position::default() };
+        self.loaded_slots = self.myself().slots.clone();
         self.slots.offers.clear();
         self.restart = Some(Restart {
             offset,
@@ -173,9 +174,10 @@ impl Cluster {
         node.is_ringmaster && !node.sibling && now <= node.data_received + self.config.node_timeout
     }
 
-    /// Whether a replica has only its files, and this master not even that.
+    /// Whether a replica has only its files, and this master not even that, or unranked ones. Any other copy is better.
     fn is_last_resort(&self, node: &Node, now: u64) -> bool {
-        self.myself().stored == Some(Stored::Nothing)
+        let may_be_ahead = self.myself().has_unranked_data && node.offset > 0 && !self.has_in_sync_set();
+        (self.myself().stored == Some(Stored::Nothing) || may_be_ahead && !self.config.is_group)
             && node.stored.is_some()
             && self.can_be_asked(node, now)
             && !node.flags.has(Flags::NOFAILOVER)
@@ -281,18 +283,19 @@ impl Cluster {
     /// Whether a restarted `master` is right to take the data of this replica for newer.
     fn has_newer_data_than(&self, master: &Node, request: &Heartbeat) -> bool {
         let has_followed = self.replication.master_last_seen.max(self.had_data_at) != 0;
-        // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age, unless
-        // the snapshot of the master is an earlier state of the same history.
-        let is_known = self.has_live_data || self.continues_snapshot(request);
+        // Any other replica has only writes from before the promotion. If it has restarted too, they may be of any age.
+        let is_known = self.has_live_data || self.has_written_beyond(master, request);
         let may_be_newer = has_followed || is_known && master.has_unranked_data;
         self.replication.offset > 0 && may_be_newer && !self.is_behind_snapshot(request)
     }
 
-    fn continues_snapshot(&self, request: &Heartbeat) -> bool {
+    /// Whether this node has started as the master of all slots of its successor, with a later state of the same history.
+    fn has_written_beyond(&self, successor: &Node, request: &Heartbeat) -> bool {
         let own = self.replication.position;
         let continues = |saved: &Position| own.generation == saved.generation && own.offset > saved.offset;
         own.generation != 0
             && !self.config.is_group
+            && successor.slots.iter().all(|slot| self.loaded_slots.contains(slot))
             && request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if continues(at)))
     }
 

@@ -33,6 +33,7 @@ use crate::restart::Restart;
 use crate::role::Following;
 use crate::seeds::SeedAddresses;
 use crate::siblings::Siblings;
+use crate::slot_set::SlotSet;
 use crate::slots::Slots;
 use crate::stats::Stats;
 use crate::trunk::Outbox;
@@ -126,6 +127,8 @@ pub struct Cluster {
     pub(crate) has_live_data: bool,
     /// The position of the snapshot with which this node has started.
     pub(crate) loaded_position: Position,
+    /// The slots that this node had when it loaded these data.
+    pub(crate) loaded_slots: SlotSet,
     /// When it last replaced its master. It must then hear the owners of slots anew (`startup`).
     pub(crate) promoted_at: u64,
     /// Set while the process is ending.
@@ -209,6 +212,7 @@ impl Cluster {
             had_data_at: 0,
             has_live_data: false,
             loaded_position: Position::default(),
+            loaded_slots: SlotSet::default(),
             promoted_at: 0,
             restart: None,
             formation: Formation::default(),

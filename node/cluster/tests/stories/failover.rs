@@ -204,20 +204,45 @@ fn a_node_that_has_not_connected_yet_replaces_no_better_snapshot_of_its_successo
     }
 }
 
+/// Node 3 has replaced node 0, and restarts with a snapshot from before that, of the generation 5 and the offset 100. Node 0
+/// restarts at the same time, with a snapshot at `position`. It has heard of the failover if it `is_demoted`.
+fn restart_with_predecessor(net: &mut Net, (generation, offset): (u64, i64), is_demoted: bool) {
+    net.silent.extend((!is_demoted).then_some(0));
+    net.ok(3, "failover force");
+    net.advance(1000);
+    net.restart_with(&[(0, Stored::Snapshot), (3, Stored::Snapshot)]);
+    net.silent.clear();
+    net.offsets.extend([(0, offset), (3, 100)]);
+    net.generations.extend([(0, generation), (3, 5)]);
+    net.advance(50);
+    net.with(3, |node, now| node.unranked_data_loaded(now));
+}
+
 #[test]
-fn a_predecessor_that_has_restarted_too_takes_over_if_it_has_more_of_the_same_history() {
-    // The snapshot of the successor has the generation 5 and the offset 100.
-    for (generation, offset, winner) in [(5, 101, 0), (5, 100, 3), (6, 101, 3)] {
+fn a_predecessor_that_returns_as_a_master_takes_over_if_it_has_more_of_the_same_history() {
+    for (position, is_demoted, winner) in
+        [((5, 101), false, 0), ((5, 100), false, 3), ((6, 101), false, 3), ((5, 101), true, 3)]
+    {
         let mut net = Net::cluster(3, 3);
-        net.ok(3, "failover force");
-        until(&mut net, "demotion", 1000, |net| net.nodes[0].myself().is_replica());
-        net.restart_with(&[(0, Stored::Snapshot), (3, Stored::Snapshot)]);
-        net.offsets.extend([(0, offset), (3, 100)]);
-        net.generations.extend([(0, generation), (3, 5)]);
-        net.advance(50);
-        net.with(3, |node, now| node.unranked_data_loaded(now));
+        restart_with_predecessor(&mut net, position, is_demoted);
         until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
-        assert!(net.nodes[winner].myself().is_master(), "{generation} {offset}");
+        assert!(net.nodes[winner].myself().is_master(), "{position:?} {is_demoted}");
+    }
+}
+
+#[test]
+fn such_a_predecessor_comes_after_a_replica_that_has_kept_running() {
+    for silent_ms in [0, 3000] {
+        let mut net = Net::cluster(3, 4);
+        net.offsets.insert(6, 150);
+        net.generations.insert(6, 6);
+        restart_with_predecessor(&mut net, (5, 900), false);
+        net.silent.insert(6);
+        net.advance(silent_ms);
+        net.silent.clear();
+        net.left_behind.insert(6);
+        until(&mut net, "the decision", 10_000, |net| !net.nodes[3].may_be_stale());
+        assert!(net.nodes[6].myself().is_master(), "{silent_ms}");
     }
 }
 
