@@ -71,13 +71,15 @@ pub async fn all_are_in_sync(world: &'static World, views: &[View]) -> Result<()
 
 /// After the end of a process: notes when every shard has all its copies again.
 pub async fn watch_recovery(world: &'static World) {
-    let ends = world.history.borrow().ends.len();
+    let (ends, began) = (world.history.borrow().ends.len(), kernel::now());
     while world.history.borrow().ends.len() == ends {
         kernel::sleep(4 * POLL).await;
         let views = survey(world, 0).await;
         if views.len() == world.cores().len() && all_are_in_sync(world, &views).await.is_ok() {
             let history = &mut *world.history.borrow_mut();
-            history.recovered_ends = history.recovered_ends.max(ends).min(history.ends.len());
+            // A rest may have cleared the history meanwhile, so its first ends can be later ones.
+            let seen = history.ends.iter().take(ends).filter(|end| end.down.from <= began).count();
+            history.recovered_ends = history.recovered_ends.max(seen);
             return;
         }
     }
