@@ -12,6 +12,7 @@ use resp::Reply;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
 use crate::client::gather::confirmation;
+use crate::client::reply_queue::Ahead;
 use crate::command::Obstacle;
 use crate::core::Core;
 use crate::ingress::answer;
@@ -97,6 +98,10 @@ pub fn finish_own_script(core: &mut Core, client: &mut Client, mark: resp::Mark)
         let request = open_request(core, client);
         client.reply_mut().append(&reply);
         hold_reply(core, client, &request);
+        if core.cluster.config().synchronous {
+            // Or a failover of another core could lose the script's write there, and keep the next one of its client.
+            client.set_ahead(Ahead::Unordered);
+        }
     }
     finish_script(core);
 }
