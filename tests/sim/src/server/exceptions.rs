@@ -431,7 +431,9 @@ impl Judge<'_> {
 
 /// A promotion loses the writes that the follower lacks. It must keep those that a read or WAIT has found there.
 fn not_followed(handover: &Handover, write: &Write) -> Option<Exception> {
-    let promoted = handover.promoted?;
+    let Some(promoted) = handover.promoted else {
+        return NOT_FOLLOWED.when(handover.taken_back.contains(&write.number));
+    };
     let may_lack = match handover.over {
         Some(over) => write.confirmed <= over.time && !handover.kept.contains(&write.number),
         None => write.reached[promoted].is_none(),

@@ -3,7 +3,6 @@
 //! The clients turn to the new master only when the old one takes no more writes. So there is one history of writes,
 //! of which a promotion may cut off the end.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::books::{Outcome, Write};
@@ -30,7 +29,8 @@ pub async fn hand_over(world: &'static World, step: Step, dice: &mut Dice) {
 }
 
 fn begin(world: &World, promoted: Option<usize>) {
-    let handover = Handover { promoted, kept: BTreeSet::new(), over: None, has_succeeded: false };
+    let (kept, taken_back) = Default::default();
+    let handover = Handover { promoted, kept, taken_back, over: None, has_succeeded: false };
     world.history.borrow_mut().handovers.push(handover);
 }
 
@@ -186,6 +186,10 @@ async fn switch_roles(world: &'static World, step: Step, dice: &mut Dice) -> Opt
         close_handshake(world, old, machine).await;
         assign_role(world, machine).await;
     }
+    let is_elsewhere = |write: &&Write| write.machine != old && write.sent.at.time >= began;
+    let taken_back =
+        world.books.borrow().writes.iter().filter(is_elsewhere).map(|write| write.number).collect();
+    world.history.borrow_mut().handovers.last_mut()?.taken_back = taken_back;
     finish(world, old);
     Some(())
 }

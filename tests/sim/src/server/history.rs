@@ -92,6 +92,8 @@ pub struct Handover {
     pub promoted: Option<usize>,
     /// The writes that this follower was known to have when the clients turned to it.
     pub kept: BTreeSet<usize>,
+    /// The writes that older connections have sent to the target of a FAILOVER, before the operator made it a follower again.
+    pub taken_back: BTreeSet<usize>,
     /// When the clients turned to the new master, or the attempt was given up.
     pub over: Option<Stamp>,
     /// It has ended with another master.
