@@ -111,6 +111,20 @@ pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
 }
 
 impl Cluster {
+    /// Tells a core that has [joined](join_siblings) of the slots of a further `sibling`. Its clients may need them before any
+    /// message has come, even in the middle of a script.
+    pub fn learn_slots_of(&mut self, sibling: &Cluster, now: u64) {
+        let slots = &sibling.myself().slots;
+        if !slots.is_empty()
+            && self.nodes.find(sibling.my_id()).is_none()
+            && let Some(index) = self.nodes.insert(sibling.row_for_sibling(now))
+        {
+            slots.iter().for_each(|slot| _ = self.slots.bind(&mut self.nodes, slot, index));
+            self.raise_current_epoch(sibling.current_epoch);
+            self.finish(now);
+        }
+    }
+
     /// Makes a complete cluster at `ip` of `cores` that were first started without `bootstrap`. They keep their IDs,
     /// which their files name. Does nothing and returns false if one of them has been in a cluster.
     pub fn bootstrap_unused(cores: &mut Vec<Cluster>, ip: &str, random: &mut Random, now: u64) -> bool {

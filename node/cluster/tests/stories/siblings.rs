@@ -333,6 +333,18 @@ fn a_new_core_knows_the_slots_of_its_sibling_before_any_message() {
 }
 
 #[test]
+fn a_new_core_knows_the_slots_of_the_other_siblings_too() {
+    let siblings = (0..2).map(|i| ("127.0.0.1".to_string(), config(i))).collect();
+    let mut cores = bootstrap(siblings, &mut Random::from_number(9), NOW);
+    let mut newcomer = Cluster::new(config(2), Random::from_number(1), NOW);
+    cluster::join_siblings(&mut newcomer, &mut cores[0], NOW);
+    for core in &cores {
+        newcomer.learn_slots_of(core, NOW);
+        assert_eq!(newcomer.find_node(core.my_id()).unwrap().slots, core.myself().slots);
+    }
+}
+
+#[test]
 fn a_start_finds_one_owner_after_a_chain_of_handovers() {
     let slot = Slot::new(5).unwrap();
     // The owner that the file of each core names, and who must own the slot.

@@ -117,6 +117,13 @@ fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
         if let Ok([newcomer, host]) = cores.get_disjoint_mut([i, host]) {
             cluster::join_siblings(newcomer, host, now);
         }
+        for other in 0..cores.len() {
+            if cores[host].find_node(cores[other].my_id()).is_some()
+                && let Ok([newcomer, sibling]) = cores.get_disjoint_mut([i, other])
+            {
+                newcomer.learn_slots_of(sibling, now);
+            }
+        }
     }
 }
 
