@@ -3,7 +3,7 @@
 //! With `bootstrap yes` and an empty data directory, the cores of a process become the masters of a working cluster.
 //! The slots are divided as `redis-cli --cluster create` does, and each master gets its own config epoch, so there are
 //! no epoch conflicts to resolve. Cores added at a later start join the cluster of the existing ones
-//! ([`join_siblings`]).
+//! ([`join_new_cores`]).
 
 use base::{NodeId, SLOT_COUNT, Slot};
 
@@ -90,37 +90,46 @@ fn bootstrap_named(
     (0..siblings.len()).map(build).collect()
 }
 
+/// Joins the `cores` that are new to the cluster of the first core that is in one. They learn the slots of all their siblings,
+/// because their clients may need those before any message has come, even in the middle of a script.
+pub fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
+    let has_slots = |core: &Cluster| !core.myself().slots.is_empty();
+    let Some(host) = cores.iter().position(|core| core.nodes.len() > 1 || has_slots(core)) else { return };
+    for new in (0..cores.len()).filter(|new| is_new[*new]) {
+        if let Ok([newcomer, host]) = cores.get_disjoint_mut([new, host]) {
+            join_siblings(newcomer, host, now);
+        }
+        for other in 0..cores.len() {
+            if has_slots(&cores[other])
+                && cores[host].find_node(cores[other].my_id()).is_some()
+                && let Ok([newcomer, sibling]) = cores.get_disjoint_mut([new, other])
+            {
+                newcomer.add_sibling(sibling, now);
+            }
+        }
+    }
+}
+
 /// Makes two siblings know each other: `newcomer` joins the cluster of `host` as a master without slots, unless it
 /// knows other nodes already.
 pub fn join_siblings(newcomer: &mut Cluster, host: &mut Cluster, now: u64) {
-    if newcomer.nodes.len() > 1 {
-        return;
-    }
-    newcomer.nodes[newcomer.me].address.ip.clone_from(&host.myself().address.ip);
-    // With its slots, because the newcomer's file may be the only one from which the host's can be restored.
-    let rows = [&*newcomer, &*host].map(|core| (core.row_for_sibling(now), core.myself().slots.clone()));
-    newcomer.raise_current_epoch(host.current_epoch);
-    for (cluster, (row, slots)) in [host, newcomer].into_iter().zip(rows) {
-        cluster.log_notice(format!("Adding node {} of this process to the cluster", row.id));
-        if let Some(index) = cluster.nodes.insert(row) {
-            slots.iter().for_each(|slot| cluster.slots.rebind(&mut cluster.nodes, slot, index));
-        }
-        cluster.save_later(true);
-        cluster.finish(now);
+    if newcomer.nodes.len() == 1 {
+        newcomer.nodes[newcomer.me].address.ip.clone_from(&host.myself().address.ip);
+        host.log_notice(format!("Adding node {} of this process to the cluster", newcomer.my_id()));
+        host.add_sibling(newcomer, now);
+        newcomer.add_sibling(host, now);
     }
 }
 
 impl Cluster {
-    /// Tells a core that has [joined](join_siblings) of the slots of a further `sibling`. Its clients may need them before any
-    /// message has come, even in the middle of a script.
-    pub fn learn_slots_of(&mut self, sibling: &Cluster, now: u64) {
-        let slots = &sibling.myself().slots;
-        if !slots.is_empty()
-            && self.nodes.find(sibling.my_id()).is_none()
+    /// Adds `sibling` with its slots, unless it is known.
+    fn add_sibling(&mut self, sibling: &Cluster, now: u64) {
+        if self.nodes.find(sibling.my_id()).is_none()
             && let Some(index) = self.nodes.insert(sibling.row_for_sibling(now))
         {
-            slots.iter().for_each(|slot| _ = self.slots.bind(&mut self.nodes, slot, index));
+            sibling.myself().slots.iter().for_each(|slot| _ = self.slots.bind(&mut self.nodes, slot, index));
             self.raise_current_epoch(sibling.current_epoch);
+            self.save_later(true);
             self.finish(now);
         }
     }

@@ -89,7 +89,7 @@ mod voting;
 pub mod wire;
 
 pub use announced::{ANNOUNCED_LEN_MAX, can_announce};
-pub use bootstrap::{bootstrap, join_siblings, share_slots};
+pub use bootstrap::{bootstrap, join_new_cores, join_siblings, share_slots};
 pub use command_error::CommandError;
 pub use commands::{Client, Keys, Reply};
 pub use config::{BUS_PORT_OFFSET, Config, EndpointType, NoFailover, Ports};

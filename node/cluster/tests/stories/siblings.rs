@@ -323,24 +323,14 @@ fn a_start_suspends_an_import_that_the_sibling_has_forgotten() {
 }
 
 #[test]
-fn a_new_core_knows_the_slots_of_its_sibling_before_any_message() {
-    let mut host =
-        bootstrap(vec![("127.0.0.1".to_string(), config(0))], &mut Random::from_number(9), NOW).remove(0);
-    let mut newcomer = Cluster::new(config(1), Random::from_number(1), NOW);
-    cluster::join_siblings(&mut newcomer, &mut host, NOW);
-    let known = newcomer.find_node(host.my_id()).unwrap();
-    assert_eq!((&known.slots, known.config_epoch), (&host.myself().slots, 1));
-}
-
-#[test]
-fn a_new_core_knows_the_slots_of_the_other_siblings_too() {
+fn a_new_core_knows_the_slots_of_all_its_siblings_before_any_message() {
     let siblings = (0..2).map(|i| ("127.0.0.1".to_string(), config(i))).collect();
     let mut cores = bootstrap(siblings, &mut Random::from_number(9), NOW);
-    let mut newcomer = Cluster::new(config(2), Random::from_number(1), NOW);
-    cluster::join_siblings(&mut newcomer, &mut cores[0], NOW);
-    for core in &cores {
-        newcomer.learn_slots_of(core, NOW);
-        assert_eq!(newcomer.find_node(core.my_id()).unwrap().slots, core.myself().slots);
+    cores.push(Cluster::new(config(2), Random::from_number(1), NOW));
+    cluster::join_new_cores(&mut cores, &[false, false, true], NOW);
+    for sibling in cores[..2].iter().map(Cluster::myself) {
+        let known = cores[2].find_node(sibling.id).unwrap();
+        assert_eq!((&known.slots, known.config_epoch), (&sibling.slots, sibling.config_epoch));
     }
 }
 

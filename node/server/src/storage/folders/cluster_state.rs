@@ -62,7 +62,7 @@ pub fn load_clusters(config: &Config, locations: &[CoreLocation]) -> Result<Vec<
     own_address::forget_old(config, &mut loaded);
     cluster::resolve_handovers(&mut loaded, now);
     let is_new: Vec<bool> = files.iter().map(fresh).collect();
-    join_new_cores(&mut loaded, &is_new, now);
+    cluster::join_new_cores(&mut loaded, &is_new, now);
     Ok(loaded)
 }
 
@@ -106,25 +106,6 @@ pub fn save_new_cores(
         config.general.dir.as_ref(),
         files.map(|(file, core)| (file, core.nodes_conf())),
     )
-}
-
-/// Joins new cores to the cluster of the first core that is in one. This happens if the process starts with more cores
-/// than before.
-fn join_new_cores(cores: &mut [Cluster], is_new: &[bool], now: u64) {
-    let in_cluster = |core: &Cluster| core.nodes().count() > 1 || !core.myself().slots.is_empty();
-    let Some(host) = cores.iter().position(in_cluster) else { return };
-    for (i, _) in is_new.iter().enumerate().filter(|(_, new)| **new) {
-        if let Ok([newcomer, host]) = cores.get_disjoint_mut([i, host]) {
-            cluster::join_siblings(newcomer, host, now);
-        }
-        for other in 0..cores.len() {
-            if cores[host].find_node(cores[other].my_id()).is_some()
-                && let Ok([newcomer, sibling]) = cores.get_disjoint_mut([i, other])
-            {
-                newcomer.learn_slots_of(sibling, now);
-            }
-        }
-    }
 }
 
 pub fn cluster_random() -> cluster::Random {
