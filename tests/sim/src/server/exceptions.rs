@@ -13,7 +13,7 @@ use super::setup::Shape;
 use super::tally::{
     AOF_SWITCH, CORES_APART, DISK_ERROR, EMPTY_REPLICA, EVICTED, Exception, FOREIGN_KEY, KEY_BY_KEY,
     NOT_FOLLOWED, NOT_REPLICATED, NOT_SAVED, NOT_SYNCED, OLD_COPY, OVERTAKEN, PARTED, REPLICA_IN_MOVE,
-    SEVERAL_FAULTS, SPLIT, STALE_READ, TWO_PARTS,
+    SEVERAL_FAULTS, SPLIT, STALE_READ, TAKEN_BACK, TWO_PARTS,
 };
 use super::topology::contains;
 
@@ -432,7 +432,7 @@ impl Judge<'_> {
 /// A promotion loses the writes that the follower lacks. It must keep those that a read or WAIT has found there.
 fn not_followed(handover: &Handover, write: &Write) -> Option<Exception> {
     let Some(promoted) = handover.promoted else {
-        return NOT_FOLLOWED.when(handover.taken_back.contains(&write.number));
+        return TAKEN_BACK.when(handover.taken_back.contains(&write.number));
     };
     let may_lack = match handover.over {
         Some(over) => write.confirmed <= over.time && !handover.kept.contains(&write.number),

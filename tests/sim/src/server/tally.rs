@@ -47,6 +47,7 @@ exceptions! {
         AOF_SWITCH: "an end while appendonly is being switched",
         EVICTED: "eviction by an allkeys policy",
         NOT_FOLLOWED: "REPLICAOF NO ONE loses what the follower lacks",
+        TAKEN_BACK: "REPLICAOF discards what the target of a FAILOVER has accepted",
         NOT_REPLICATED: "an asynchronous failover loses what the replica lacks",
         SEVERAL_FAULTS: "faults of a master and its replica lose what is not on disk",
         NO_MEMBER_SURVIVES: "all in-sync nodes of a shard have lost their data",
