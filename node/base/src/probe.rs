@@ -157,6 +157,10 @@ marks! {
     FailoverAwaitsConfirmation,
     /// The replica of a manual failover has no connection to this process.
     FailoverAwaitsReplica,
+    /// With `appendfsync always`, the replica of a manual failover has all writes, and waits until they are on its disk.
+    FailoverAwaitsFsync,
+    /// With `appendfsync always`, a replica of the process acknowledges less than it has applied.
+    AckAwaitsFsync,
     /// A master that shuts down asks a replica again, which has caught up meanwhile.
     ShutdownAwaitsReplica,
     /// Clients are closed, because their replies cannot be confirmed.

@@ -232,7 +232,7 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// Called on a replica that takes part in a manual failover when it has processed more of its master's stream.
+    /// Called on a replica that takes part in a manual failover when it has processed or synced more of its master's stream.
     pub fn stream_processed(&mut self, replication: Replication, now: u64) {
         self.set_replication(replication);
         self.todo.manual_failover = !self.manual.ready;
@@ -269,8 +269,12 @@ impl Cluster {
         }
         // Without the stream, the offset may be of another history: that of the master before it restarted.
         let is_comparable = self.replication.link_up;
-        if is_comparable && self.manual.master_offset.is_some_and(|offset| self.replication.offset >= offset)
-        {
+        let has_all =
+            is_comparable && self.manual.master_offset.is_some_and(|at| self.replication.offset >= at);
+        if has_all && self.replication.owes_fsync {
+            // It would restart as the master without these writes, and overwrite its predecessor.
+            probe::mark(Mark::FailoverAwaitsFsync);
+        } else if has_all {
             (self.manual.ready, self.manual.relies_on_pause) = (true, true);
             self.todo.failover = true;
             self.log_routine("All primary replication stream processed, manual failover can start.".into());

@@ -59,6 +59,8 @@ pub struct Replication {
     pub hides_offset: bool,
     /// For a replica: it has received writes that it cannot apply yet, and so must not take over.
     pub is_stuck: bool,
+    /// For a replica with `appendfsync always`: a power failure could still take writes from it that it has applied.
+    pub owes_fsync: bool,
     /// The position of the data, also if `offset` is lower because they have diverged from those of the master.
     pub position: Position,
 }

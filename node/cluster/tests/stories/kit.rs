@@ -176,7 +176,7 @@ impl Net {
             link_up: !left_behind,
             left_behind,
             hides_offset,
-            is_stuck: false,
+            ..Replication::default()
         }
     }
 

@@ -276,14 +276,19 @@ impl Core {
         }
     }
 
-    /// Tells the state machine how far replication has come, and who may use the bus.
-    pub fn update_cluster_facts(&mut self) {
+    /// How far the replication of this core has come.
+    pub fn replication_facts(&self) -> cluster::Replication {
         let mut facts = self.replication.facts();
         if replication::is_stream_stuck(self) {
             // It cannot take over yet, and a master that has restarted with older data must wait for that.
             (facts.offset, facts.hides_offset, facts.is_stuck) = (0, true, true);
         }
-        self.cluster.set_replication(facts);
+        cluster::Replication { owes_fsync: self.aof.owes_fsync(&self.env, None), ..facts }
+    }
+
+    /// Tells the state machine how far replication has come, and who may use the bus.
+    pub fn update_cluster_facts(&mut self) {
+        self.cluster.set_replication(self.replication_facts());
         group::update_facts(self);
         self.node.update_policy(&self.env, &mut self.cluster);
         cluster_node::trunks::configure(self);

@@ -192,6 +192,7 @@ impl EventLoop {
             let offset = core.replication.offset();
             if commit_aof(core, &mut self.ring, offset) {
                 replication::answer_waits(core);
+                replication::report_progress(core);
             }
             // One of these steps may have been slow, or have closed the gate and so have run further commands.
             core.notice_stall();

@@ -83,7 +83,9 @@ fn announce_data(core: &mut Core, has_data: bool) {
 /// Tells the state machine, if this core has one, how far replication has come.
 pub fn update_facts(core: &mut Core) -> Option<cluster::Replication> {
     let member = core.group.member.as_mut()?;
-    let facts = core.shared.replication.with(|shared| member.facts(shared, core.env.config()));
+    let mut facts = core.shared.replication.with(|shared| member.facts(shared, core.env.config()));
+    facts.owes_fsync =
+        member.cluster.is_failing_over() && core.aof.owes_fsync(&core.env, Some(&core.shared.aof_progress));
     member.cluster.set_replication(facts);
     Some(facts)
 }
@@ -159,6 +161,10 @@ fn advance(core: &mut Core, now: u64) {
     }
     if cluster.is_failing_over() && cluster.myself().is_replica() {
         cluster.stream_processed(facts, now);
+        if facts.owes_fsync {
+            // The fsync of a sibling does not wake this core.
+            core.scheduler.keep_awake();
+        }
     }
     // The failover would close the clients whose replies are not confirmed.
     if cluster.awaits_pause()

@@ -147,8 +147,7 @@ impl Member {
             master_last_seen: if left_behind { 0 } else { self.last_seen },
             link_up: master.is_some_and(|master| master.link.is_up()) && self.due_duty(config) == self.duty,
             left_behind,
-            hides_offset: false,
-            is_stuck: false,
+            ..Default::default()
         }
     }
 

@@ -96,7 +96,7 @@ pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
     }
     end_read(core, client, inbound);
     core.serve_blocked();
-    report_progress(core, now);
+    report_progress(core);
 }
 
 /// Applies what the master sent while a script was suspended, `nodes.conf` was being saved, or a shutdown was tried.
@@ -257,9 +257,9 @@ fn end_read(core: &mut Core, client: &mut Client, mut inbound: Inbound) {
 }
 
 /// Reports the offset during a manual failover: the master's clients wait until this replica has caught up.
-fn report_progress(core: &mut Core, now: u64) {
-    if core.cluster.is_failing_over() {
-        core.cluster.stream_processed(core.replication.facts(), now);
+pub fn report_progress(core: &mut Core) {
+    if core.cluster.is_failing_over() && core.cluster.myself().is_replica() {
+        core.cluster.stream_processed(core.replication_facts(), core.env.bus_now());
         if core.cluster.has_effects() {
             core.scheduler.keep_awake();
         }

@@ -51,7 +51,7 @@ use std::time::Instant;
 
 pub use apply::{
     ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, is_stream_stuck,
-    panic_if_configured, receive_stream,
+    panic_if_configured, receive_stream, report_progress,
 };
 use base::NodeId;
 use cluster::SlotSet;

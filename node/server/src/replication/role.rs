@@ -123,7 +123,7 @@ impl Replication {
             link_up: upstream.is_some_and(Upstream::is_up),
             left_behind: upstream.is_some_and(|upstream| upstream.left_behind),
             hides_offset: self.incoming_snapshot().is_some(),
-            is_stuck: false,
+            ..Default::default()
         }
     }
 

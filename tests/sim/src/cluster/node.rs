@@ -136,7 +136,7 @@ impl SimNode {
             link_up: self.following.is_some() && self.in_step,
             left_behind: false,
             hides_offset: false,
-            is_stuck: false,
+            ..Default::default()
         };
         if let Some(brain) = &mut self.cluster {
             brain.set_replication(replication);

@@ -6,6 +6,7 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use base::probe::{self, Mark};
 use config::{AppendFsync, PropagationError};
 use replication::{ReplicaInfo, SyncReply};
 use runtime::executor;
@@ -17,6 +18,7 @@ use crate::ingress::follow::commands::Commands;
 use crate::ingress::follow::failover::end_failover;
 use crate::ingress::follow::install::{NOT_WHOLE, install};
 use crate::ingress::follow::{shared, with_cores};
+use crate::process::settings;
 use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{
     Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command, panic_if_configured,
@@ -211,7 +213,7 @@ struct Acks {
     sent: Option<(Vec<u8>, Instant)>,
     /// When it has last looked at the AOFs.
     looked: Option<Instant>,
-    /// The offset at which it has last asked.
+    /// The offset whose fsync it must hear of soon.
     asked: u64,
     /// The offset up to which the AOFs of all cores are synced; `None` while they are not on.
     synced: Option<u64>,
@@ -220,21 +222,32 @@ struct Acks {
 }
 
 impl Acks {
+    fn is_polling(&self) -> bool {
+        self.synced.is_some_and(|synced| synced < self.asked)
+    }
+
     fn time_to_next(&self) -> Duration {
-        let interval =
-            if self.synced.is_some_and(|synced| synced < self.asked) { FSYNC_POLL } else { INTERVAL };
+        let interval = if self.is_polling() { FSYNC_POLL } else { INTERVAL };
         self.last.map_or(Duration::ZERO, |last| interval.saturating_sub(last.elapsed()))
     }
 
     /// The acknowledgement to send now. One without news would only wake each core of the master that waits.
     fn next(&mut self, core: &mut Core, is_asked: bool) -> Option<Vec<u8>> {
         let offset = shared(core, |shared| shared.position()).map_or(0, |(_, offset)| offset);
+        let is_poll = self.is_polling();
         self.note_fsyncs(core, offset);
         // After FAILOVER it would refuse writes. A member stays in sync, because its disk could not store a vote for another set.
         let can_lead = is_member(core) || !core.aof.has_error() && core.shared.aof_progress.error().is_none();
         let synced = self.synced.filter(|_| can_lead);
-        let (now, ack) = (Instant::now(), ack_command(&core.env, offset, synced, confirms(core)));
-        let awaits_fsync = is_asked && core.env.config().persistence.appendfsync != AppendFsync::No;
+        // FAILOVER promotes it on this word, and it would restart as the master without what is not on its disk.
+        let tells_synced = settings::syncs_every_write(core.env.config()) && !confirms(core);
+        let told = synced.filter(|_| tells_synced).unwrap_or(offset);
+        if told < offset {
+            probe::mark(Mark::AckAwaitsFsync);
+        }
+        let (now, ack) = (Instant::now(), ack_command(&core.env, told, synced, confirms(core)));
+        let awaits_fsync = is_asked && core.env.config().persistence.appendfsync != AppendFsync::No
+            || tells_synced && !is_poll;
         (self.asked, self.last) = (if awaits_fsync { offset } else { self.asked }, Some(now));
         let is_known = self.sent.as_ref().is_some_and(|(sent, at)| *sent == ack && now - *at < INTERVAL);
         (is_asked || !is_known).then(|| self.sent.insert((ack, now)).0.clone())

@@ -21,7 +21,7 @@ use crate::client::held_replies::Source;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::process::env::Env;
-use crate::process::fatal;
+use crate::process::{fatal, settings};
 use crate::storage::aof::Aof;
 use crate::storage::aof::State;
 use crate::storage::aof::links::{Links, Positions};
@@ -70,6 +70,14 @@ impl Aof {
             None => vec![(self.writer()?.appended(), self.durable)],
         };
         self.is_in_force().then_some(all)
+    }
+
+    /// Whether `appendfsync always` has yet to bring a command of this core to the disk, or one of any core `of_process`.
+    pub fn owes_fsync(&self, env: &Env, of_process: Option<&AofProgress>) -> bool {
+        settings::syncs_every_write(env.config())
+            && self.is_in_force()
+            && (self.writer().is_some_and(|writer| writer.synced() < writer.appended())
+                || of_process.is_some_and(AofProgress::has_unsynced))
     }
 
     /// Ends the process if an fsync has just failed under `always`, before any reply leaves that waited for it.

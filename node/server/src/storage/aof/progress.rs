@@ -132,6 +132,11 @@ impl AofProgress {
         self.boards.iter().map(of).collect()
     }
 
+    /// Whether any core has appended more than it has synced.
+    pub(super) fn has_unsynced(&self) -> bool {
+        self.boards.iter().any(|board| board.synced.load(SeqCst) < board.appended.load(SeqCst))
+    }
+
     /// Whether any core has appended a command.
     pub(super) fn has_commands(&self) -> bool {
         self.positions(Relation::With).any(|(_, position)| position > 0)
