@@ -208,7 +208,7 @@ impl Core {
 
     /// Removes a closed client and everything that refers to it.
     pub fn free_client(&mut self, index: u32) {
-        if self.clients.get(index).is_some_and(Client::is_master) {
+        if self.clients.get(index).is_some_and(|client| self.replication.is_link(client)) {
             // It comes here again when its stream is applied.
             if replication::is_stream_stuck(self) {
                 return;

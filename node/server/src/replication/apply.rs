@@ -82,6 +82,10 @@ pub fn is_not_understood(command: CommandRef, error: &commands::Error) -> bool {
 /// nor its code may change under it. They are also kept while `nodes.conf` is being saved, and from the final save
 /// of a shutdown on.
 pub fn receive_stream(core: &mut Core, client: &mut Client, data: &[u8]) {
+    // That of a former master stays open until its last acknowledgement has left.
+    if !core.replication.is_link(client) {
+        return;
+    }
     client.count_input(data.len(), core.env.steady_ms());
     let now = core.env.bus_now();
     if let Some(upstream) = core.replication.upstream.as_mut().filter(|_| !data.is_empty()) {
@@ -321,7 +325,7 @@ impl Replication {
     /// Closes this link if a command made this node follow another master: a SETSLOT that took its master's last slot.
     /// The old master waits for the acknowledgement, so that is still sent.
     fn leave_old_master(&self, client: &mut Client) {
-        if self.upstream.as_ref().is_none_or(|upstream| !upstream.is_client(client)) {
+        if !self.is_link(client) {
             client.close_after_reply();
         }
     }

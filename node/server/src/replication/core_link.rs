@@ -14,7 +14,7 @@ use runtime::log::{notice, routine};
 
 use crate::client::connection::Client;
 use crate::core::Core;
-use crate::replication::apply::{Inbound, receive_stream};
+use crate::replication::apply::receive_stream;
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
 use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::role_changed;
@@ -47,12 +47,9 @@ pub fn reconnect(core: &mut Core) {
 pub fn forget_client(core: &mut Core, client: &Client) {
     let Core { env, replication, .. } = core;
     replication.forget_replica(env, client);
-    if client.is_master() {
-        replication.inbound = Inbound::default();
-        if replication.upstream.as_ref().is_some_and(|upstream| upstream.is_client(client)) {
-            routine!("Connection with primary lost.");
-            reconnect(core);
-        }
+    if replication.is_link(client) {
+        routine!("Connection with primary lost.");
+        reconnect(core);
     }
 }
 
@@ -148,7 +145,6 @@ fn attach_master(core: &mut Core, id: u64, connection: Connection<'_>) -> Result
     (upstream.lineage, upstream.left_behind, upstream.source.socket) = (Lineage::Prefix, false, None);
     let master = &mut upstream.source.master;
     (master.link, master.heard_ms, master.down_since_ms) = (Link::Streaming(session), env.bus_now(), 0);
-    replication.inbound = Inbound::default();
     if let Some(mut client) = clients.take(session) {
         // After a full synchronization the master sends nothing before this acknowledgement.
         replication.send_ack(env, aof, &mut client);

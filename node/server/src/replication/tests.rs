@@ -36,14 +36,17 @@ fn stream_of(core: &mut Core, replica: u32) -> String {
     core.output(replica)
 }
 
+fn add_master(core: &mut Core) -> SessionId {
+    let user = core.access.users().default_user().clone();
+    core.clients.add_master(File::open("/dev/null").unwrap().into(), None, user, 0)
+}
+
 /// A replica at offset 0 whose link is up, and the session of its master.
 fn linked_replica() -> (Core, SessionId) {
     let mut core = Core::for_test();
     follow(&mut core, "127.0.0.1".to_owned(), 1, false);
     core.replication.stream.restart(random_id(), 0);
-    let (socket, user) =
-        (File::open("/dev/null").unwrap().into(), core.access.users().default_user().clone());
-    let master = core.clients.add_master(socket, None, user, 0);
+    let master = add_master(&mut core);
     core.replication.upstream.as_mut().unwrap().source.master.link = Link::Streaming(master);
     (core, master)
 }
@@ -214,4 +217,18 @@ fn a_set_slot_that_waits_follows_the_snapshot_of_a_full_sync() {
     cron(&mut core);
     assert!(core.output(newcomer).contains("FULLRESYNC"));
     assert!(stream_of(&mut core, replica).contains("STABLE"));
+}
+
+#[test]
+fn the_connection_of_a_former_master_does_not_touch_the_stream_of_the_new_one() {
+    let (mut core, master) = linked_replica();
+    let former = add_master(&mut core);
+    core.clients.of_mut(former).unwrap().close_after_reply();
+    receive(&mut core, master, &["MULTI", "SET a 1"]);
+    receive(&mut core, former, &["PING"]);
+    receive(&mut core, master, &["SET b 1"]);
+    core.free_client(former.index);
+    receive(&mut core, master, &["EXEC"]);
+    assert_eq!(core.data.keys().len(), 2);
+    assert_eq!(core.replication.offset(), encode(&["MULTI", "SET a 1", "SET b 1", "EXEC"]).len() as u64);
 }

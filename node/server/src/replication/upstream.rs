@@ -155,11 +155,6 @@ impl Upstream {
         self.link().is_up()
     }
 
-    /// Whether `client` receives the stream.
-    pub fn is_client(&self, client: &Client) -> bool {
-        self.link() == Link::Streaming(client.session())
-    }
-
     /// What the cluster is told of the data at `offset`. Diverged data rank behind those of any other replica, but before a
     /// master that has lost its own.
     pub(super) fn announced_offset(&self, offset: u64) -> u64 {
@@ -181,6 +176,11 @@ impl Replication {
     pub(super) fn master(&self) -> Option<MasterReport> {
         let master = self.upstream.as_ref()?.source.master.clone();
         Some(MasterReport { unapplied: self.inbound.len() as u64, ..master })
+    }
+
+    /// Whether `client` receives the stream of the present master.
+    pub fn is_link(&self, client: &Client) -> bool {
+        self.upstream.as_ref().is_some_and(|upstream| upstream.link() == Link::Streaming(client.session()))
     }
 
     /// The progress of the master's snapshot, if one is being received.
