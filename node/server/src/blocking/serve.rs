@@ -10,6 +10,7 @@ use crate::blocking::moving::follow_migrated_keys;
 use crate::blocking::unblock::cancel_blocked;
 use crate::blocking::{Blocked, WaitResult, finish_blocked, offload_restore};
 use crate::client::postponed::Postponed;
+use crate::client::connection::Client;
 use crate::command::Demand;
 use crate::connections::log_clients::set_log_client;
 use crate::connections::permissions::permit_session;
@@ -54,7 +55,9 @@ fn serve_in_order(core: &mut Core) -> bool {
     core.update_clock();
     while let Some((session, key)) = core.blocked.next_due() {
         let Some(key) = key else { return true };
-        if core.blocked.get(session).is_some_and(Blocked::has_ended) {
+        // A closed client keeps its wait until it is removed, and must take nothing meanwhile.
+        let is_closed = core.clients.of(session).is_some_and(Client::is_closed);
+        if is_closed || core.blocked.get(session).is_some_and(Blocked::has_ended) {
             core.blocked.take_due();
             core.blocked.leave_queue(session, &key);
             continue;

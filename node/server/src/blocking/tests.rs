@@ -185,3 +185,18 @@ fn waits_that_have_ended_leave_no_timeout_and_no_slot_behind() {
     blocked.remove(session(1));
     assert!(blocked.timed_out(u64::MAX).is_empty() && !blocked.waits_in_any(|_| true) && blocked.keys() == 0);
 }
+
+#[test]
+fn a_client_that_the_server_has_closed_takes_nothing() {
+    let mut core = Core::for_test();
+    let [admin, evicted, deleted] = [(); 3].map(|()| core.connect());
+    core.request(admin, "ACL SETUSER worker on >secret ~* +@all");
+    assert_eq!(core.request(deleted, "AUTH worker secret"), "+OK");
+    for client in [evicted, deleted] {
+        assert_eq!(core.request(client, "BLPOP jobs 0"), "");
+    }
+    core.clients.close(evicted);
+    core.request(admin, "ACL DELUSER worker");
+    core.request(admin, "RPUSH jobs 1 2");
+    assert_eq!(core.request(admin, "LLEN jobs"), ":2");
+}

@@ -10,9 +10,9 @@ use store::DbIndex;
 use crate::client::call::Call;
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::connections::handlers::client::kill_client;
 use crate::connections::handlers::describe;
 use crate::core::Core;
-use crate::ingress;
 use crate::process::session::SessionId;
 use crate::process::users::SharedUsers;
 
@@ -187,11 +187,10 @@ pub fn adopt_users(core: &mut Core, running: Option<&mut Client>) {
     let indexes: Vec<u32> = clients.iter().map(Client::index).collect();
     for index in indexes {
         let Some(mut client) = core.clients.take_at(index) else { continue };
-        let (session, may_stay) = (client.session(), refresh_user(core, &mut client, &users));
+        let may_stay = refresh_user(core, &mut client, &users);
         core.clients.put(client);
         if !may_stay {
-            core.clients.close(index);
-            ingress::drop_waiting_commands(core, session);
+            kill_client(core, index);
         }
     }
     if let Some(client) = running

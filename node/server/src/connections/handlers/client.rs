@@ -60,6 +60,13 @@ pub fn apply_missed_kills(core: &mut Core, client: &mut Client) {
     }
 }
 
+/// Closes a client at once. What it has sent and still waits, here or at a sibling, does not run.
+pub fn kill_client(core: &mut Core, index: u32) {
+    core.clients.close(index);
+    ingress::drop_waiting_commands(core, core.clients.session_at(index));
+    blocking::abandon_wait(core, index);
+}
+
 /// CLIENT KILL address | filter value [filter value ...]
 pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let args = call.args;
@@ -80,11 +87,7 @@ pub fn kill(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let kills_master =
         names_master && call.client.is_ingress() && core.shared.replication.with(Shared::disconnect_master);
     let mut killed = others.len() as i64 + i64::from(kills_master);
-    for index in others {
-        core.clients.close(index);
-        ingress::drop_waiting_commands(core, core.clients.session_at(index));
-        blocking::abandon_wait(core, index);
-    }
+    others.into_iter().for_each(|index| kill_client(core, index));
     if kills_caller {
         call.client.close_after_reply();
         killed += 1;
