@@ -263,7 +263,7 @@ impl Connection<'_> {
     pub async fn receive_snapshot(
         &mut self,
         payload: SnapshotReceiver,
-        install: impl AsyncFnOnce(StagedLoad) -> Result<(), Ended>,
+        install: impl AsyncFnOnce(&mut StagedLoad) -> Result<(), Ended>,
     ) -> Result<(), Ended> {
         match payload.length() {
             Some(length) => {
@@ -281,12 +281,10 @@ impl Connection<'_> {
             Scope::Process => StagedLoad::begin_for_all_cores(core, ExpiredPolicy::Keep),
         });
         let outcome = match self.load(&mut staged, payload, &mut memory).await {
-            Ok(()) => install(staged).await,
-            Err(ended) => {
-                staged.discard(self.task.core.borrow_mut().data.garbage_mut());
-                Err(ended)
-            }
+            Ok(()) => install(&mut staged).await,
+            failed => failed,
         };
+        staged.discard(self.task.core.borrow_mut().data.garbage_mut());
         self.task.core.borrow_mut().replication.add_staged_bytes(-memory);
         outcome.inspect(|()| notice!("PRIMARY <-> REPLICA sync: Finished with success"))
     }

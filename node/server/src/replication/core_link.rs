@@ -98,15 +98,14 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
                 probe::mark(Mark::SyncWaitsForMemory);
                 return Err(Ended::NoTurn);
             }
-            connection.receive_snapshot(payload, |staged| install(task, staged, place)).await?;
+            connection.receive_snapshot(payload, async |staged| install(task, staged, place).await).await?;
         }
     }
     attach_master(&mut core.borrow_mut(), task.id(), connection)
 }
 
-/// Replaces this node's data with the snapshot. Its own replicas must synchronize again. If the snapshot's
-/// functions cannot be loaded, this fails after the old keys were deleted.
-async fn install(task: &LinkTask<'_>, staged: StagedLoad, place: Option<(Id, u64)>) -> Result<(), Ended> {
+/// Replaces this node's data with the snapshot. Its own replicas must synchronize again.
+async fn install(task: &LinkTask<'_>, staged: &mut StagedLoad, place: Option<(Id, u64)>) -> Result<(), Ended> {
     // Neither the keys nor the code of a suspended script may change under it.
     if task.core().borrow().propagation.in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");

@@ -133,7 +133,7 @@ impl StagedLoad {
         self.of_process.as_mut().filter(|_| is_due).map_or(Ok(0), |keys| keys.spread(core))
     }
 
-    /// Gives it up. To drop all its keys at once would stall the core for about a second per gigabyte.
+    /// Gives up the keys that were not installed. To drop them at once would stall the core for about a second per gigabyte.
     pub fn discard(self, garbage: &mut LazyFreeQueue) {
         for mut keys in self.of_process.into_iter().flat_map(ProcessKeys::into_keys).chain([self.keys]) {
             keys.flush_all();
@@ -333,7 +333,7 @@ impl StagedLoad {
     ///
     /// # Errors
     /// Why it cannot be installed, as part of a sentence. Nothing was changed then.
-    pub fn install(mut self, core: &mut Core, present: ExistingKeys) -> Result<KeyCounts, String> {
+    pub fn install(&mut self, core: &mut Core, present: ExistingKeys) -> Result<KeyCounts, String> {
         for (db, keys) in self.keys.each().filter(|_| present == ExistingKeys::Kept) {
             let clash =
                 keys.iter().find(|(slot, entry)| core.data.keys().get_in(db, *slot, entry.key()).is_some());

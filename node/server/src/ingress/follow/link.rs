@@ -84,9 +84,9 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
         })?,
         SyncReply::Full { place, payload } => {
             await_master(task).await?;
-            let install = async |mut staged: StagedLoad| {
+            let install = async |staged: &mut StagedLoad| {
                 let db = staged.stream_db();
-                change_keys(task, |core| install(core, &mut staged), |shared| shared.restart(place, db)).await
+                change_keys(task, |core| install(core, staged), |shared| shared.restart(place, db)).await
             };
             connection.receive_snapshot(payload, install).await?
         }

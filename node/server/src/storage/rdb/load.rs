@@ -117,7 +117,7 @@ impl FileLoad {
     }
 
     /// Moves the keys of the complete file into the core.
-    pub fn install(self, core: &mut Core, present: ExistingKeys) -> Result<(), String> {
+    pub fn install(mut self, core: &mut Core, present: ExistingKeys) -> Result<(), String> {
         let name = self.name;
         let counts = self.staged.install(core, present).map_err(|why| format!("{name}: {why}. Exiting."))?;
         let KeyCounts { loaded, expired, empty } = counts;
