@@ -78,3 +78,25 @@ fn a_deleted_field_leaves_the_key_with_those_that_expired() {
     assert_eq!(client.line("HGETALL h").to_string(), "*[\"c\", \"1\"]");
     assert!(matches!(client.line("TTL h"), Value::Integer(900..=1000)));
 }
+
+#[test]
+fn the_retention_of_a_stream_is_saved_even_if_it_is_the_default() {
+    let mut server = ringmaster(1, &["--bootstrap", "yes", "--stream-idmp-duration", "1"]);
+    let lines = ["XADD s * f v", "XCFGSET s IDMP-DURATION 100", "SAVE"];
+    server.connect_when_ok().lines(lines.map(String::from));
+    let info = restart(&mut server).line("XINFO STREAM s").to_string();
+    assert!(info.contains("\"idmp-duration\", :100,"), "{info}");
+}
+
+#[test]
+fn a_group_keeps_its_place_in_a_stream_that_has_counted_to_its_limit() {
+    let mut server = ringmaster(1, &["--bootstrap", "yes", "--appendonly", "yes"]);
+    let read = "XREADGROUP GROUP g c NOACK STREAMS s >";
+    let limit = format!("XSETID s 1-0 ENTRIESADDED {}", i64::MAX);
+    let lines = ["XADD s 1-0 f v", &limit, "XADD s 2-0 f v", "XGROUP CREATE s g 1-0", read];
+    let mut client = server.connect_when_ok();
+    let replies = lines.map(|line| client.line(line).to_string());
+    assert!(replies[4].contains("2-0"), "{replies:?}");
+    let again = restart(&mut server).line(read).to_string();
+    assert!(!again.contains("2-0"), "{again}");
+}

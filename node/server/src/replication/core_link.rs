@@ -105,7 +105,11 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
 }
 
 /// Replaces this node's data with the snapshot. Its own replicas must synchronize again.
-async fn install(task: &LinkTask<'_>, staged: &mut StagedLoad, place: Option<(Id, u64)>) -> Result<(), Ended> {
+async fn install(
+    task: &LinkTask<'_>,
+    staged: &mut StagedLoad,
+    place: Option<(Id, u64)>,
+) -> Result<(), Ended> {
     // Neither the keys nor the code of a suspended script may change under it.
     if task.core().borrow().propagation.in_batch() {
         notice!("PRIMARY <-> REPLICA sync: Waiting for the running script");

@@ -303,7 +303,9 @@ pub fn read_producers(text: &[u8]) -> Read<Option<Box<Producers>>> {
     loop {
         let part = decoder.read_part(&mut reader).map_err(|_| ReadError::Malformed("malformed producers"))?;
         if let Some(mut stream) = part {
-            return Ok(stream.producers.take());
+            // Unlike in the layout of Redis, the default retention is only written if the stream has taken it.
+            let default = || Box::new(Producers::new(Limits::default().stream_retention));
+            return Ok(Some(stream.producers.take().unwrap_or_else(default)));
         }
     }
 }

@@ -196,7 +196,8 @@ impl Log {
         node.push(base, id, pairs);
         self.node_bytes = self.node_bytes - before + node.memory_bytes();
         self.counters.length += 1;
-        self.counters.entries_added = self.counters.entries_added.wrapping_add(1);
+        // XSETID and XGROUP could not repeat a greater count.
+        self.counters.entries_added = self.counters.entries_added.saturating_add(1).min(i64::MAX as u64);
         self.counters.last_id = id;
         if self.counters.length == 1 {
             self.counters.first_id = id;
