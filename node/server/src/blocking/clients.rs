@@ -327,7 +327,7 @@ impl BlockedClients {
             (cores, wait.serial, wait.deadline_ms, wait.claim) = (earlier, serial, deadline_ms, claim);
         }
         wait.scope = Scope::Home(distinct(cores.iter().chain(owners).copied()));
-        self.add(session, wait);
+        self.add(wait);
         &self.sessions[&session]
     }
 
@@ -340,13 +340,13 @@ impl BlockedClients {
     pub fn set_keys(&mut self, copy: Blocked, keys: Vec<Bytes>) {
         let own = self.remove(copy.context.session).filter(|own| own.serial == copy.serial);
         let own = own.unwrap_or(Blocked { scope: Scope::Copy, deadline_ms: None, ..copy });
-        self.add(own.context.session, Blocked { keys, ..own });
+        self.add(Blocked { keys, ..own });
     }
 
     /// Changes when a wait times out.
     pub(super) fn set_deadline(&mut self, session: SessionId, deadline_ms: Option<u64>) {
         if let Some(wait) = self.remove(session) {
-            self.add(session, Blocked { deadline_ms, ..wait });
+            self.add(Blocked { deadline_ms, ..wait });
         }
     }
 
@@ -375,7 +375,8 @@ impl BlockedClients {
     }
 
     /// Adds a blocked client, in place of the copy of an earlier wait.
-    pub fn add(&mut self, session: SessionId, mut blocked: Blocked) {
+    pub fn add(&mut self, mut blocked: Blocked) {
+        let session = blocked.context.session;
         if blocked.serial == 0 {
             blocked.serial = self.new_serial();
         }
@@ -389,9 +390,9 @@ impl BlockedClients {
     }
 
     /// Adds a blocked client whose keys may already have what it waits for.
-    pub fn add_as_due(&mut self, session: SessionId, blocked: Blocked) {
-        self.due.extend(blocked.keys.iter().map(|key| (session, Some(key.clone()))));
-        self.add(session, blocked);
+    pub fn add_as_due(&mut self, blocked: Blocked) {
+        self.due.extend(blocked.keys.iter().map(|key| (blocked.context.session, Some(key.clone()))));
+        self.add(blocked);
     }
 
     /// Removes a blocked client.
@@ -512,16 +513,6 @@ impl BlockedClients {
         self.due.extend(postponed.into_iter().map(|(session, _)| (session, None)));
     }
 
-    /// Has the cross-core waits run again that have a key in a slot that `is_gone`: they follow it, or fail.
-    pub fn retry_cross_core(&mut self, is_gone: impl Fn(Slot) -> bool) {
-        let is_hit = |blocked: &Blocked| {
-            blocked.scope != Scope::OneSlot && blocked.keys.iter().any(|key| is_gone(key_slot(key)))
-        };
-        let mut hit: Vec<_> = self.sessions.iter().filter(|(_, blocked)| is_hit(blocked)).collect();
-        hit.sort_by_key(|(_, blocked)| blocked.serial);
-        self.due.extend(hit.into_iter().map(|(session, _)| (*session, None)));
-    }
-
     /// Clients whose timeout has passed at `now_ms`.
     pub fn timed_out(&self, now_ms: u64) -> Vec<SessionId> {
         let over = self.deadlines.iter().take_while(|(deadline, _)| *deadline <= now_ms);
@@ -539,15 +530,13 @@ impl BlockedClients {
         first.map_or(Duration::MAX, |(deadline, _)| Duration::from_millis(deadline.saturating_sub(now_ms)))
     }
 
-    /// Clients blocked on keys of the slots for which `wrong` returns true, oldest first, without cross-core waits.
-    pub fn in_slots(&self, wrong: impl Fn(Slot) -> bool) -> Vec<(SessionId, Slot)> {
-        let slots = self
-            .sessions
-            .iter()
-            .filter(|(_, blocked)| blocked.scope == Scope::OneSlot)
-            .map(|(session, blocked)| (*session, blocked.slot));
-        let mut found: Vec<_> = slots.filter(|(_, slot)| wrong(*slot)).collect();
-        found.sort_by_key(|(session, _)| self.sessions[session].serial);
+    /// The clients that wait for a key of a slot that `is_so`, oldest first. Each has its slot, unless its wait is a cross-core one.
+    pub fn in_slots(&self, is_so: impl Fn(Slot) -> bool) -> Vec<(SessionId, Option<Slot>)> {
+        let mut found = Vec::from_iter(self.sessions.values().filter(|wait| wait.slots().any(&is_so)));
+        found.sort_by_key(|wait| wait.serial);
         found
+            .iter()
+            .map(|wait| (wait.context.session, (!wait.is_cross_core()).then_some(wait.slot)))
+            .collect()
     }
 }

@@ -55,7 +55,7 @@ pub fn adopt_wait(core: &mut Core, mut wait: Blocked) {
     let has_arrived = cluster.migrating_to(slot).is_none()
         && (cluster.serves(slot) || cluster.importing_from(slot).is_some());
     wait.hops = if has_arrived { 0 } else { wait.hops + 1 };
-    blocked.add_as_due(session, wait);
+    blocked.add_as_due(wait);
     core.update_event_recording();
     core.scheduler.wake_cron();
     end_wait_if_hopeless(core, session, slot);
@@ -112,10 +112,11 @@ pub fn end_hopeless_waits(core: &mut Core) {
         return;
     }
     for (session, slot) in blocked.in_slots(is_gone) {
-        end_wait_if_hopeless(core, session, slot);
+        match slot {
+            Some(slot) => end_wait_if_hopeless(core, session, slot),
+            None => core.blocked.make_due(session),
+        }
     }
-    let Core { cluster, blocked, .. } = core;
-    blocked.retry_cross_core(|slot| !cluster.is_ok() || !cluster.serves(slot));
 }
 
 /// The same for one wait, unless it can go on at a sibling.

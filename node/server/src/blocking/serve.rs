@@ -32,7 +32,7 @@ pub fn block_client(core: &mut Core, session: SessionId, spent_ns: u64, new_wait
     }
     let mut wait = new_wait();
     (wait.spent_ns, wait.bytes) = (spent_ns, telemetry.request_bytes());
-    blocked.add(session, wait);
+    blocked.add(wait);
     core.update_event_recording();
     offload_restore(core, session);
 }
@@ -48,7 +48,7 @@ pub fn serve_local_waiters(core: &mut Core) -> bool {
 
 fn serve_in_order(core: &mut Core) -> bool {
     // A transaction or a suspended script may still change these keys.
-    if !core.blocked.has_due() || core.scripting.is_busy() || core.propagation.batch().is_open() {
+    if !core.blocked.has_due() || core.scripting.is_busy() || core.propagation.in_batch() {
         return false;
     }
     // The command that wrote the key may have taken long, so the key may have expired by now.

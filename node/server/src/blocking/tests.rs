@@ -16,13 +16,20 @@ fn session(index: u32) -> SessionId {
     SessionId { core: 0, index, generation: 0 }
 }
 
-fn wait(name: &str, keys: &[&'static str], deadline_ms: Option<u64>) -> Blocked {
+fn wait(session: SessionId, name: &str, keys: &[&'static str], deadline_ms: Option<u64>) -> Blocked {
     let mut words = vec![name.as_bytes()];
     words.resize(7, b"x");
     let command = CommandRef::resolve(&Args::new(&words)).unwrap();
     let keys = keys.iter().map(|key| Bytes::from(*key)).collect();
     let block = Block { keys, deadline_ms, resume: None };
-    Blocked::new(command, Vec::new(), Slot::ZERO, block, Proto::Resp2, ExecContext::replay(0, 0))
+    Blocked::new(
+        command,
+        Vec::new(),
+        Slot::ZERO,
+        block,
+        Proto::Resp2,
+        ExecContext { session, ..ExecContext::replay(0, 0) },
+    )
 }
 
 /// Takes the clients that must run again, in their order.
@@ -31,9 +38,7 @@ fn take_due(blocked: &mut BlockedClients) -> Vec<u32> {
 }
 
 fn wait_of(session: SessionId, key: &'static str, deadline_ms: Option<u64>) -> Blocked {
-    let mut wait = wait("blpop", &[key], deadline_ms);
-    wait.context.session = session;
-    wait
+    wait(session, "blpop", &[key], deadline_ms)
 }
 
 fn add_copy(blocked: &mut BlockedClients, session: SessionId, key: &'static str, serial: u64) {
@@ -45,9 +50,9 @@ fn add_copy(blocked: &mut BlockedClients, session: SessionId, key: &'static str,
 #[test]
 fn keys_are_served_as_they_were_written_and_clients_as_they_blocked() {
     let mut blocked = BlockedClients::default();
-    blocked.add(session(3), wait("blpop", &["a", "a"], None));
-    blocked.add(session(1), wait("blpop", &["a"], None));
-    blocked.add(session(2), wait("blpop", &["b"], None));
+    blocked.add(wait(session(3), "blpop", &["a", "a"], None));
+    blocked.add(wait(session(1), "blpop", &["a"], None));
+    blocked.add(wait(session(2), "blpop", &["b"], None));
     ["b", "other", "a", "b"].into_iter().for_each(|key| blocked.written(&key.into()));
     assert_eq!(take_due(&mut blocked), [2, 3, 1]);
     assert!(!blocked.has_due());
@@ -67,18 +72,21 @@ fn a_wait_that_another_core_has_ended_is_offered_its_key_only_once() {
 #[test]
 fn a_command_runs_again_only_for_its_own_type() {
     for (name, wanted) in [("blpop", Type::List), ("bzpopmin", Type::Zset), ("xread", Type::Stream)] {
-        let wait = wait(name, &["a"], None);
+        let wait = wait(session(1), name, &["a"], None);
         assert!(Type::ALL.iter().all(|kind| wait.accepts_type(Some(*kind)) == (*kind == wanted)), "{name}");
         assert!(!wait.accepts_type(None));
     }
-    assert!(wait("xreadgroup", &["a"], None).accepts_type(None), "it must report that the stream is gone");
+    assert!(
+        wait(session(1), "xreadgroup", &["a"], None).accepts_type(None),
+        "it must report that the stream is gone"
+    );
 }
 
 #[test]
 fn a_cross_core_wait_that_blocks_again_keeps_its_place_and_its_timeout() {
     let mut blocked = BlockedClients::default();
     blocked.add_home(wait_of(session(1), "a", Some(100)), &[1]);
-    blocked.add(session(2), wait("blpop", &["a"], None));
+    blocked.add(wait(session(2), "blpop", &["a"], None));
     assert_eq!(blocked.add_home(wait_of(session(1), "a", Some(900)), &[2]).cores(), [0, 1, 2]);
     blocked.written(&"a".into());
     assert_eq!(take_due(&mut blocked), [1, 2]);
@@ -138,7 +146,7 @@ fn a_wait_ends_by_its_timeout_or_by_client_unblock() {
 fn clients_that_want_different_things_of_a_key_keep_their_order() {
     let mut blocked = BlockedClients::default();
     for (index, name) in [(1, "bzpopmin"), (2, "blpop"), (3, "bzpopmin"), (4, "blpop"), (5, "bzpopmin")] {
-        blocked.add(session(index), wait(name, &["a"], None));
+        blocked.add(wait(session(index), name, &["a"], None));
     }
     blocked.written(&"a".into());
     assert_eq!(take_due(&mut blocked), [1, 2, 3, 4, 5]);
@@ -176,8 +184,8 @@ fn a_new_entry_runs_two_readers_of_each_group_again_and_all_plain_readers() {
 #[test]
 fn waits_that_have_ended_leave_no_timeout_and_no_slot_behind() {
     let mut blocked = BlockedClients::default();
-    blocked.add(session(1), wait("blpop", &["a"], Some(300)));
-    blocked.add(session(2), wait("blpop", &["a"], Some(100)));
+    blocked.add(wait(session(1), "blpop", &["a"], Some(300)));
+    blocked.add(wait(session(2), "blpop", &["a"], Some(100)));
     assert_eq!(blocked.time_to_timeout(40).as_millis(), 60);
     blocked.remove(session(2));
     assert_eq!(blocked.time_to_timeout(40).as_millis(), 260);

@@ -35,7 +35,7 @@ impl Core {
 
     /// The numbers of the other cores.
     pub fn sibling_cores(&self) -> Cores {
-        self.all_cores().into_iter().filter(|core| *core != self.env.index()).collect()
+        self.mesh.siblings().collect()
     }
 
     /// This core and those on which it has the lock.
@@ -72,7 +72,19 @@ impl Core {
         self.begin_on(Some(&CoreSet::ALL))
     }
 
-    /// The same with the lock on these `cores`, which include this one. Unless they are all, [`Core::reach`] holds them.
+    /// Runs `work` as such a transaction, which [`Core::end_cross_core`] ends.
+    pub fn across_cores<R>(
+        &mut self,
+        serves_blocked: bool,
+        work: impl FnOnce(&mut Core) -> R,
+    ) -> Result<R, Error> {
+        self.begin_cross_core()?;
+        let result = work(self);
+        self.end_cross_core(serves_blocked);
+        Ok(result)
+    }
+
+    /// Begins one with the lock on these `cores`, which include this one. Unless they are all, [`Core::reach`] holds them.
     pub fn begin_on(&mut self, cores: Option<&CoreSet>) -> Result<(), Error> {
         self.busy_script_error().map_or(Ok(()), Err)?;
         if let Some(cores) = cores.filter(|_| has_siblings(self)) {
@@ -163,9 +175,8 @@ impl Core {
         // A script that runs without the lock can also come to this core, if it leaves its slot.
         for core_index in self.sibling_cores() {
             while self.mesh.gates().is_reserved(core_index) {
-                self.begin_cross_core()?;
-                let busy = self.on_core(core_index, |core| core.busy_script_error());
-                self.end_cross_core(true);
+                let busy = self
+                    .across_cores(true, |core| core.on_core(core_index, |core| core.busy_script_error()))?;
                 busy.map_or(Ok(()), Err)?;
             }
         }
@@ -355,7 +366,7 @@ fn lock_in_turn(core: &mut Core, session: SessionId, cores: &CoreSet) -> Result<
     // A stalled core keeps its turn, and so do the cores that wait behind it.
     let skips_turn = pulses.is_any_late(now_ms)
         && *cores != CoreSet::ALL
-        && core.shared.turns.is_behind(cores, |owner| owner != own && pulses.is_late(owner, now_ms))
+        && core.shared.turns.claims().is_behind(cores, |owner| owner != own && pulses.is_late(owner, now_ms))
         && !core.env.process().coordinator_lock().is_behind(cores, |_| true);
     // The script that it passes may come to its cores first. This core must not stand still until that has ended.
     if (skips_turn || core.coordinator.can_pass(&core.shared.turns, cores))

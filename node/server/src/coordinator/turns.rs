@@ -24,12 +24,7 @@ impl Turns {
         Turns(Mutex::new(Claims::new(cores)))
     }
 
-    /// See [`Claims::is_behind`].
-    pub(super) fn is_behind(&self, cores: &CoreSet, is_stalled: impl Fn(u16) -> bool) -> bool {
-        self.claims().is_behind(cores, is_stalled)
-    }
-
-    fn claims(&self) -> MutexGuard<'_, Claims> {
+    pub(super) fn claims(&self) -> MutexGuard<'_, Claims> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -123,8 +123,6 @@ pub enum Message {
     Search(Box<Search>),
     /// An order for the receiver's part of a search.
     SearchRound(Box<Round>),
-    /// The parts of a search of the receiver have reported. It only wakes the receiver up.
-    SearchReported,
     /// Asks whether a client of the receiver still waits. If not, the answer is `Unblock`.
     ConfirmWait(SessionId),
     /// The wait with this number of a client of the sender has ended, so its copy is not needed any more.
@@ -137,9 +135,9 @@ pub enum Message {
     BusyCoreIsPromoted,
     /// It is the receiver's turn at the coordinator lock.
     Turn,
-    /// Shares that the replies of the receiver wait for are now in the AOFs, or in the replication stream of the process.
-    /// It only wakes the receiver up.
-    ShareStored,
+    /// Only keeps the receiver from sleeping. Shares that its replies wait for are now in the AOFs or in the replication stream of
+    /// the process, or the parts of one of its searches have reported.
+    Wake,
     /// The replication stream of the process has grown, or one of its replicas has acknowledged it or must be closed.
     ProcessStreamChanged,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
@@ -162,10 +160,6 @@ pub enum Message {
 impl Payload for Message {
     fn requests(frames: Vec<u8>) -> Message {
         Message::Requests(frames)
-    }
-
-    fn large_request(request: Box<(Header, Vec<Vec<u8>>)>) -> Message {
-        Message::LargeRequest(request)
     }
 
     fn replies(frames: Vec<u8>) -> Message {

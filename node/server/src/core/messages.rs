@@ -96,7 +96,7 @@ impl Core {
                 Message::FreePages => defrag::free_pages_for(self, core),
                 Message::PagesFreed => self.defrag.note_pages_freed(),
                 Message::SearchRound(round) => search::take_round(self, *round),
-                Message::ShareStored | Message::SearchReported => {}
+                Message::Wake => {}
                 Message::ProcessStreamChanged => {
                     self.replication.note_process_change();
                     replication::answer_waits(self);

@@ -18,7 +18,7 @@ use crate::{blocking, ingress, route, tracking, writes};
 impl Core {
     /// Counts a server command that began at `start`, without its reply.
     pub fn count_call(&mut self, command: CommandRef, args: &Args<'_>, start: TscInstant, failed: bool) {
-        let is_nested = self.propagation.batch().depth() > 0;
+        let is_nested = self.propagation.in_batch();
         self.telemetry.count_command(&self.env, CommandRun { command, args, start, failed, is_nested });
     }
 
@@ -32,8 +32,7 @@ impl Core {
         failed: bool,
         len: usize,
     ) {
-        let run =
-            CommandRun { command, args, start, failed, is_nested: self.propagation.batch().depth() > 0 };
+        let run = CommandRun { command, args, start, failed, is_nested: self.propagation.in_batch() };
         self.telemetry.count_server_command(&self.env, run, len, self.scripting.is_running());
     }
 

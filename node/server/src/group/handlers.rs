@@ -43,14 +43,12 @@ fn formed(core: &mut Core) -> Result<&mut Cluster, Error> {
 /// All subcommands of GROUP.
 pub fn group(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (words, peer) = (&call.args[..], call.client.peer().to_string());
-    core.begin_cross_core()?;
-    let outcome = match call.kind {
+    let outcome = core.across_cores(true, |core| match call.kind {
         ServerCommand::GroupCreate => create(core),
         ServerCommand::GroupAdd => on_first(core, |core| add(core, &Args::new(words))),
         ServerCommand::GroupRemove => on_first(core, |core| remove(core, words[2])),
         _ => on_first(core, |core| fail_over(core, &Args::new(words), &peer)),
-    };
-    core.end_cross_core(true);
+    })?;
     outcome.map(|()| call.client.reply_mut().ok())
 }
 

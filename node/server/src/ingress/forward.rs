@@ -5,6 +5,7 @@ use base::Slot;
 use cluster::{Cluster, Owner};
 use commands::table::{CommandRef, Run};
 use commands::{Args, CommandResult, Error, table};
+use runtime::allocator;
 
 use crate::blocking::is_restore;
 use crate::client::connection::Client;
@@ -96,7 +97,12 @@ pub(super) fn run_here_later(core: &mut Core, header: &Header, args: &Args<'_>) 
 pub fn send_large_request(core: &mut Core) {
     if let Some((core_index, header, args)) = core.ingress.large_request.take() {
         core.telemetry.count_forwarded();
-        core.mesh.send_in_order(core_index, SizedMessage::large_request(header, args));
+        // Arguments to which nothing else refers are moved, others copied.
+        let args: Vec<Vec<u8>> = args.into_iter().map(Vec::from).collect();
+        let bytes = allocator::bytes_of(&args) + args.iter().map(allocator::bytes_of).sum::<isize>();
+        let (request, boxed) = allocator::measure_allocation(|| Box::new((header, args)));
+        let message = SizedMessage::with_size(Message::LargeRequest(request), bytes + boxed);
+        core.mesh.send_in_order(core_index, message);
     }
 }
 

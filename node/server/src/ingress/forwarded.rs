@@ -238,7 +238,7 @@ fn admit_forwarded(core: &mut Core, request: Forwarded<'_>) -> Result<Option<Hop
                 admitted => admitted.map(|()| None),
             }
         }
-        Kind::Report | Kind::Watch | Kind::Forget | Kind::Queued | Kind::Watched => Ok(None),
+        Kind::Report | Kind::Watch | Kind::Forget | Kind::Watched => Ok(None),
     }
 }
 
@@ -311,7 +311,7 @@ fn refuse_forwarded(core: &mut Core, header: &Header, obstacle: Obstacle) -> Com
 fn run_forwarded(core: &mut Core, request: Forwarded<'_>, reply: &mut Reply) -> CommandResult {
     let Forwarded { header, args, .. } = request;
     match header.kind {
-        Kind::Run | Kind::Asking | Kind::Queued | Kind::Watched | Kind::Part => {
+        Kind::Run | Kind::Asking | Kind::Watched | Kind::Part => {
             return run_frame(core, header, args, reply);
         }
         Kind::Report => report_to_sibling(core, header, args, reply),

@@ -18,7 +18,6 @@ use crate::core::Core;
 use crate::ingress::answer;
 use crate::ingress::cross_core::{admit_command, end_or_suspend, hold_reply, open_request};
 use crate::process::CoreState;
-use crate::propagation::batch::PropagationBatch;
 use crate::route::{is_moving, serving_core};
 use crate::scripts::{ScriptKeys, Slots, may_yet_leave};
 use crate::telemetry::Way;
@@ -112,10 +111,9 @@ pub(super) fn finish_script(core: &mut Core) {
         end_or_suspend(core, true);
     } else if core.scripting.is_suspended() {
         // The transactions that have come meanwhile use other slots, and are no part of its batch.
-        let mut batch = PropagationBatch::default();
-        core.propagation.swap_batch(&mut batch);
+        let batch = std::mem::take(core.propagation.batch_mut());
         core.close_gate();
-        core.propagation.swap_batch(&mut batch);
+        *core.propagation.batch_mut() = batch;
     } else {
         crate::scripts::end_reservation(core);
     }

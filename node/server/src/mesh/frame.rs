@@ -31,20 +31,18 @@ use crate::process::session::SessionId;
 pub enum Kind {
     /// Run the command.
     Run = 0,
-    /// A command of a transaction.
-    Queued = 1,
-    /// The same if the client watches keys of the receiver.
-    Watched = 2,
+    /// The same in a transaction, if the client watches keys of the receiver.
+    Watched = 1,
     /// WATCH the keys.
-    Watch = 3,
+    Watch = 2,
     /// Remove the session's watched keys and cancel its blocked command.
-    Forget = 4,
+    Forget = 3,
     /// Run the command although its slot is still being imported (ASKING).
-    Asking = 5,
+    Asking = 4,
     /// Run this core's part of a command that runs on all cores.
-    Part = 6,
+    Part = 5,
     /// Collect this core's part of a report.
-    Report = 7,
+    Report = 6,
 }
 
 /// The header of a request.
@@ -215,12 +213,11 @@ pub fn read_request_into<'a>(rest: &mut &'a [u8], words: &mut Words<'a>) -> Head
     let fixed: &[u8; FIXED_LEN] = &take(rest);
     let kind = match fixed[0] {
         0 => Kind::Run,
-        1 => Kind::Queued,
-        2 => Kind::Watched,
-        3 => Kind::Watch,
-        5 => Kind::Asking,
-        6 => Kind::Part,
-        7 => Kind::Report,
+        1 => Kind::Watched,
+        2 => Kind::Watch,
+        4 => Kind::Asking,
+        5 => Kind::Part,
+        6 => Kind::Report,
         _ => Kind::Forget,
     };
     let [is_resp3, tracks, counts, no_touch, is_confined, may_refuse, is_evictable, denies_patterns] =

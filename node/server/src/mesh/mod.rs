@@ -36,7 +36,6 @@ use base::probe;
 use resp::Reply;
 use runtime::ring::ClientRing;
 
-use crate::mesh::frame::Header;
 use crate::mesh::gates::{Gates, Pieces, Refusal};
 use crate::mesh::peer::{PeerQueue, RETRY_MAX, Unsent};
 use crate::mesh::pulse::{Pulse, Pulses};
@@ -73,9 +72,6 @@ const NEW_BUFFER: usize = 4096;
 pub trait Payload {
     /// Commands to run, in the format of [`frame`].
     fn requests(frames: Vec<u8>) -> Self;
-
-    /// A command whose arguments are too large to be copied into a frame.
-    fn large_request(request: Box<(Header, Vec<Vec<u8>>)>) -> Self;
 
     /// Replies, in the format of [`frame`].
     fn replies(frames: Vec<u8>) -> Self;
@@ -209,9 +205,8 @@ impl<M: Payload> Mesh<M> {
 
     /// The core numbers of all siblings.
     pub fn siblings(&self) -> impl Iterator<Item = u16> + use<M> {
-        let present: Vec<u16> =
-            (0..self.peers.len()).filter(|i| self.peers[*i].is_some()).map(|i| i as u16).collect();
-        present.into_iter()
+        let own = self.peers.iter().position(Option::is_none);
+        (0..self.peers.len()).filter(move |core| Some(*core) != own).map(|core| core as u16)
     }
 
     /// A sibling has a buffer only while it gets frames: the last one that was used, which is still in the CPU cache.

@@ -9,11 +9,9 @@
 //! would not be measured, into the message. For memory that is moved without a copy, the caller gives the size
 //! ([`SizedMessage::with_size`]).
 
-use bytes::Bytes;
 use runtime::allocator;
 
 use crate::mesh::Payload;
-use crate::mesh::frame::Header;
 
 /// A message and its size in bytes.
 pub struct SizedMessage<M> {
@@ -48,14 +46,6 @@ impl<M: Payload> SizedMessage<M> {
     pub(super) fn requests(frames: Vec<u8>) -> SizedMessage<M> {
         let bytes = allocator::bytes_of(&frames);
         SizedMessage { message: M::requests(frames), bytes }
-    }
-
-    /// A large request. Arguments to which nothing else refers are moved, others copied.
-    pub fn large_request(header: Header, args: Vec<Bytes>) -> SizedMessage<M> {
-        let args: Vec<Vec<u8>> = args.into_iter().map(Vec::from).collect();
-        let bytes = allocator::bytes_of(&args) + args.iter().map(allocator::bytes_of).sum::<isize>();
-        let (request, boxed) = allocator::measure_allocation(|| Box::new((header, args)));
-        SizedMessage { message: M::large_request(request), bytes: bytes + boxed }
     }
 
     /// Reply frames.

@@ -25,7 +25,6 @@ use crate::keyspace::Data;
 use crate::mesh::sized_message::SizedMessage;
 use crate::migration::atomic::{MANUAL_MIGRATION, begin_export, check_not_replaced};
 use crate::migration::log::{Direction, MigrationJob, random_name};
-use crate::process::session::SessionId;
 use crate::propagation::Propagation;
 use crate::{defrag, writes};
 
@@ -48,7 +47,7 @@ pub struct Handover {
     /// Their tables that have keys.
     tables: Vec<(DbIndex, Slot, SlotTable)>,
     /// Ingress clients that are blocked on a key of these slots.
-    blocked: Vec<(SessionId, Blocked)>,
+    blocked: Vec<Blocked>,
     /// The receiver could not take the slots and sends them back.
     returned: bool,
     /// Approximate memory of all of this.
@@ -113,7 +112,7 @@ pub fn hand_over(core: &mut Core, slots: &[Slot], to: u16) -> Result<(), Error> 
     let name = begin_handover(core, &leaving, to);
     let blocked = core.blocked.in_slots(|slot| leaving.contains(slot)).into_iter();
     let waits: Vec<_> = blocked
-        .filter_map(|(session, _)| Some((session, blocking::take_ingress_wait(core, session)?)))
+        .filter_map(|(session, slot)| slot.and_then(|_| blocking::take_ingress_wait(core, session)))
         .collect();
     let tables = writes::remove_slots(core, &leaving);
     send_handover(core, name, &leaving, tables, &waits, to);
@@ -153,13 +152,13 @@ fn send_handover(
     name: NodeId,
     slots: &SlotSet,
     mut tables: Vec<(DbIndex, Slot, SlotTable)>,
-    waits: &[(SessionId, Blocked)],
+    waits: &[Blocked],
     to: u16,
 ) {
     let moved = memory_of_tables(&mut tables, core.data.snapshots().is_active());
     let epoch = core.cluster.current_epoch();
     let (mut handover, allocated) = allocator::measure_allocation(|| {
-        let blocked = waits.iter().map(|(session, wait)| (*session, wait.copied())).collect();
+        let blocked = waits.iter().map(Blocked::copied).collect();
         let slots = slots.iter().collect();
         Box::new(Handover { name, epoch, slots, tables, blocked, returned: false, bytes: 0 })
     });
@@ -186,9 +185,10 @@ pub fn take_handover(core: &mut Core, from: u16, handover: Box<Handover>) {
     let slots: SlotSet = numbers.iter().copied().collect();
     writes::delete_slots(core, &slots);
     put_tables(&mut core.data, tables);
-    for (session, wait) in blocked {
+    for wait in blocked {
+        let session = wait.context().session;
         probe::mark(Mark::BlockedClientMovesWithSlot);
-        core.blocked.add_as_due(session, wait);
+        core.blocked.add_as_due(wait);
         blocking::confirm_wait(core, session);
         blocking::offload_restore(core, session);
     }

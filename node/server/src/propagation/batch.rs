@@ -222,11 +222,6 @@ impl PropagationBatch {
     pub fn has_commands(&self) -> bool {
         !self.commands.is_empty()
     }
-
-    /// Whether a batch is open.
-    pub fn is_open(&self) -> bool {
-        self.depth > 0
-    }
 }
 
 #[cfg(test)]

@@ -190,9 +190,9 @@ impl Propagation {
         &mut self.batch.messages
     }
 
-    /// Exchanges the open batch, so that commands can run beside a suspended script.
-    pub fn swap_batch(&mut self, batch: &mut PropagationBatch) {
-        mem::swap(&mut self.batch, batch);
+    #[inline(always)]
+    pub fn batch_mut(&mut self) -> &mut PropagationBatch {
+        &mut self.batch
     }
 
     /// Sets whether the commands to come are kept from the replicas of the process, and returns whether they were before.
@@ -294,19 +294,7 @@ impl Propagation {
     /// Whether a batch is open, so that the running command is part of something larger: EXEC or a script.
     #[inline]
     pub fn in_batch(&self) -> bool {
-        self.batch.is_open()
-    }
-
-    /// Opens a batch, or nests in the open one.
-    #[inline(always)]
-    pub fn begin_batch(&mut self) {
-        self.batch.begin();
-    }
-
-    /// Returns whether the batch must be delivered now.
-    #[inline(always)]
-    pub fn end_batch(&mut self) -> bool {
-        self.batch.end()
+        self.batch.depth() > 0
     }
 
     /// Moves the batch to the journal, after the other targets have read it.

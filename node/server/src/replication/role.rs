@@ -119,7 +119,7 @@ impl Replication {
         cluster::Replication {
             offset: offset as i64,
             position: self.stream.position(),
-            master_last_seen: upstream.map_or(0, Upstream::last_seen_ms),
+            master_last_seen: upstream.map_or(0, |upstream| upstream.source.master.last_seen_ms()),
             link_up: upstream.is_some_and(Upstream::is_up),
             left_behind: upstream.is_some_and(|upstream| upstream.left_behind),
             hides_offset: self.incoming_snapshot().is_some(),

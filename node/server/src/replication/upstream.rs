@@ -164,11 +164,6 @@ impl Upstream {
             (Lineage::Prefix, _) => offset,
         }
     }
-
-    /// When the master was last heard, to judge the age of this node's data.
-    pub fn last_seen_ms(&self) -> u64 {
-        self.source.master.last_seen_ms()
-    }
 }
 
 impl Replication {
@@ -191,7 +186,7 @@ impl Replication {
     /// Whether this replica follows its master's stream, or did until the link broke and still has that data.
     pub fn has_been_in_sync(&self) -> bool {
         let has_data = |up: &Upstream| up.lineage == Lineage::Prefix && up.link().snapshot().is_none();
-        self.upstream.as_ref().is_some_and(|up| up.is_up() || up.last_seen_ms() != 0 && has_data(up))
+        self.upstream.as_ref().is_some_and(|up| up.source.master.has_been_up() && has_data(up))
     }
 
     /// Closes the link, or stops the attempt to connect.

@@ -97,7 +97,7 @@ fn deliver(core: &mut Core, inquiry: &Inquiry, outcome: Parcel<Outcome>) {
     if inquiry.report(outcome) && inquiry.terms.asker != Asker::Transaction {
         match inquiry.home == core.env.index() {
             true => core.searches.has_news = true,
-            false => core.mesh.send(inquiry.home, || Message::SearchReported),
+            false => core.mesh.send(inquiry.home, || Message::Wake),
         }
     }
 }

@@ -34,7 +34,7 @@ impl Core {
     #[inline]
     pub fn publish_journal(&mut self) {
         if self.propagation.journal().has_news() {
-            let wake = |core| self.mesh.send(core, || Message::ShareStored);
+            let wake = |core| self.mesh.send(core, || Message::Wake);
             self.replication.publish_journal(self.propagation.journal_mut(), &self.shared.journals, wake);
         }
     }
@@ -80,7 +80,7 @@ impl Core {
     /// Begins a batch: everything up to the matching [`Core::end_batch`] is propagated as one transaction.
     #[inline(always)]
     pub fn begin_batch(&mut self) {
-        self.propagation.begin_batch();
+        self.propagation.batch_mut().begin();
     }
 
     /// Ends a batch; the outermost one is sent.
@@ -90,7 +90,7 @@ impl Core {
         if let Some(batch) = self.propagation.batch_for_exports() {
             self.migration.read_log(self.data.keys(), batch);
         }
-        if self.propagation.end_batch() {
+        if self.propagation.batch_mut().end() {
             self.deliver_batch();
         }
     }

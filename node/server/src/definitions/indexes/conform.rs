@@ -29,10 +29,8 @@ pub(super) fn all_if_free(core: &mut Core) {
     let position = core.shared.indexes.position();
     if core.shared.indexes.lock().announced < position
         && !core.shared.shutdown.is_requested()
-        && core.begin_cross_core().is_ok()
+        && core.across_cores(false, |core| core.on_cores(&core.all_cores(), if_free)).is_ok()
     {
-        core.on_cores(&core.all_cores(), if_free);
-        core.end_cross_core(false);
         core.shared.indexes.lock().announced = position;
     }
 }

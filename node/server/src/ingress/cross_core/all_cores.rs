@@ -17,7 +17,6 @@ use crate::exec::server_commands::run_call;
 use crate::ingress::cross_core::copies::without_copies;
 use crate::ingress::cross_core::cores_of_command;
 use crate::ingress::cross_core::keys::{Outcome, Request, run_as_job};
-use crate::ingress::cross_core::locate::is_read_only_replica;
 use crate::ingress::fan_out::{Plan, begin_report, plan_of, reply_merge, reply_of_part, run_server_part};
 use crate::ingress::queued::is_message;
 use crate::mesh::sized_message::Parcel;
@@ -47,13 +46,7 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>, cores: Cor
         let request = if is_first { request } else { request.step(request.command, request.words) };
         let writes = request.command.has(table::WRITE);
         // A script that has written is not refused, but the keys of a replica are not its to change.
-        // Beside masters, not even with `replica-read-only no`: they belong to another process.
-        let is_foreign = || {
-            core.cluster.myself().is_replica()
-                && !core.cluster.is_process_of_replicas()
-                && !core.scripting.outlives_master()
-        };
-        if writes && (is_read_only_replica(core) || is_foreign()) {
+        if writes && is_read_only_replica(core) {
             return (false, None);
         }
         let is_shown = writes || core.cluster.has_keys_of_process();
@@ -66,6 +59,15 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>, cores: Cor
         Some((core, part?.open())).filter(|_| is_shown || !is_any_shown)
     };
     cores.into_iter().zip(parts).filter_map(shown).unzip()
+}
+
+/// Whether only its master may change the keys of this core. Beside masters, `replica-read-only no` makes no difference: the keys
+/// belong to another process.
+fn is_read_only_replica(core: &Core) -> bool {
+    let (cluster, is_read_only) = (&core.cluster, core.env.config().replication.replica_read_only);
+    cluster.myself().is_replica()
+        && (is_read_only || cluster.config().synchronous || !cluster.is_process_of_replicas())
+        && !core.scripting.outlives_master()
 }
 
 /// Runs a server command. Within a cross-core transaction, one about the whole server runs on all cores.

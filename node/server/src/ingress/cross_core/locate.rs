@@ -56,13 +56,6 @@ pub fn serves_settled(cluster: &Cluster, slot: Slot) -> bool {
     cluster.serves(slot) && cluster.migrating_to(slot).is_none()
 }
 
-/// Whether only its master may change the keys of this core.
-pub fn is_read_only_replica(core: &Core) -> bool {
-    core.cluster.myself().is_replica()
-        && (core.env.config().replication.replica_read_only || core.cluster.config().synchronous)
-        && !core.scripting.outlives_master()
-}
-
 /// Whether the cluster is up, and no pause or migration holds commands back.
 pub fn holds_nothing_back(core: &Core) -> bool {
     core.cluster.is_ok() && !core.pause.is_on() && !core.migration.holds_writes()

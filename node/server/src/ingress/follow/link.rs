@@ -268,7 +268,7 @@ impl Acks {
         };
         // A core that holds no replies is not woken when the others have stored their shares.
         for core_index in core.mesh.siblings().filter(|one| !core.shared.aof_progress.has_settled(*one)) {
-            core.mesh.send(core_index, || Message::ShareStored);
+            core.mesh.send(core_index, || Message::Wake);
         }
         let (written, synced): (Vec<u64>, Vec<u64>) = positions.into_iter().unzip();
         let is_synced =

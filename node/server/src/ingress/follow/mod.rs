@@ -127,10 +127,7 @@ pub fn connect_at_start(core: &Core) {
 
 /// PSYNC FAILOVER: the master asks this process to take over.
 pub fn take_over(core: &mut Core) -> CommandResult {
-    core.begin_cross_core()?;
-    let outcome = set_master(core, None);
-    core.end_cross_core(true);
-    outcome
+    core.across_cores(true, |core| set_master(core, None))?
 }
 
 /// Runs `work` in a cross-core transaction, again and again until it has a result.
@@ -138,10 +135,7 @@ pub async fn with_cores<R>(core: &RefCell<Core>, mut work: impl FnMut(&mut Core)
     loop {
         let mut try_once = |core: &mut Core| {
             core.update_clock();
-            core.begin_cross_core().ok()?;
-            let result = work(core);
-            core.end_cross_core(true);
-            result
+            core.across_cores(true, &mut work).ok()?
         };
         if let Some(result) = try_once(&mut core.borrow_mut()) {
             return result;

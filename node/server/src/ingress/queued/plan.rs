@@ -41,7 +41,7 @@ impl Plan {
         args: &Args<'_>,
     ) -> Option<Plan> {
         let mut plan = Plan::new(Steps::new(false), predecessor(core, client));
-        plan.add(core, header_of(&core.tracking, client, Kind::Queued, command, args, Slot::ZERO, 0), args)?;
+        plan.add(core, header_of(&core.tracking, client, Kind::Run, command, args, Slot::ZERO, 0), args)?;
         let on_keys = if command.flags & MAY_WRITE != 0 { Admits::Writes } else { Admits::Reads };
         plan.finish(client, if is_message(command) { Admits::Messages } else { on_keys })
     }
@@ -59,7 +59,7 @@ impl Plan {
         if watched.iter().any(|core| Some(*core) != owner || is_monitored()) {
             return None;
         }
-        let kind = if watched.is_empty() { Kind::Queued } else { Kind::Watched };
+        let kind = if watched.is_empty() { Kind::Run } else { Kind::Watched };
         let mut plan = Plan::new(Steps::new(true), writer);
         for (step, queued) in (0..).zip(transaction.queue()) {
             let words = queued.words();

@@ -136,7 +136,7 @@ fn publish_progress(core: &mut Core) {
     if audience.all {
         core.env.process().wake_cores();
     }
-    audience.waiting.into_iter().for_each(|core_index| core.mesh.send(core_index, || Message::ShareStored));
+    audience.waiting.into_iter().for_each(|core_index| core.mesh.send(core_index, || Message::Wake));
     let awaited = links.awaited();
     core.held_replies.require(Source::SiblingAofs, awaited.map_or(0, |(_, last)| last));
     match awaited {

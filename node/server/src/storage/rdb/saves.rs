@@ -138,10 +138,7 @@ fn with_all_cores<T>(core: &mut Core, work: impl FnOnce(&mut Core) -> Result<T, 
         return Err(IN_TRANSACTION);
     }
     core.await_tagged_scripts()?;
-    core.begin_cross_core()?;
-    let result = work(core);
-    core.end_cross_core(false);
-    result
+    core.across_cores(false, work)?
 }
 
 fn is_in_scope(scope: Scope, coordinator: u16, core: u16) -> bool {
