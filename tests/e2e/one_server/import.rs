@@ -78,7 +78,7 @@ fn a_snapshot_that_cannot_be_used_is_freed_in_the_background() {
     let (source, _) = source("VALKEY_SERVER", &[]);
     let server = Server::start(2, &["--databases", "2"]);
     let mut client = server.client();
-    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "OK");
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
     wait_until("it is refused", || server.process.log().contains("it has keys in database 9"));
     wait_until("its keys are freed", || client.info("lazyfreed_objects") != "0");
 }

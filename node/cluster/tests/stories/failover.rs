@@ -144,6 +144,10 @@ fn manual_failover_waits_for_the_last_write() {
     net.advance(500);
     assert!(net.nodes[3].myself().is_replica(), "ten bytes are still to come");
     net.offsets.insert(3, 100);
+    net.unsynced.insert(3);
+    net.advance(500);
+    assert!(net.nodes[3].myself().is_replica(), "they are not on its disk yet");
+    net.unsynced.clear();
     until(&mut net, "promotion", 1000, |net| net.nodes[3].myself().is_master());
     until(&mut net, "the old master follows", 1000, |net| net.nodes[0].myself().is_replica());
     assert!(net.seen.contains(&(0, Effect::ResumeClients)));

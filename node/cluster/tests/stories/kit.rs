@@ -51,6 +51,8 @@ pub struct Net {
     pub left_behind: BTreeSet<usize>,
     /// Replicas that are loading a snapshot.
     pub loading: BTreeSet<usize>,
+    /// Replicas with `appendfsync always` that wait for their disks.
+    pub unsynced: BTreeSet<usize>,
     /// Replicas that have never reached their master.
     pub unlinked: BTreeSet<usize>,
     /// The last bytes sent by each node.
@@ -95,6 +97,7 @@ impl Net {
             generations: BTreeMap::new(),
             left_behind: BTreeSet::new(),
             loading: BTreeSet::new(),
+            unsynced: BTreeSet::new(),
             unlinked: BTreeSet::new(),
             last_sent: BTreeMap::new(),
             sibling_messages: 0,
@@ -176,7 +179,8 @@ impl Net {
             link_up: !left_behind,
             left_behind,
             hides_offset,
-            ..Replication::default()
+            is_stuck: false,
+            owes_fsync: self.unsynced.contains(&i),
         }
     }
 
