@@ -213,6 +213,8 @@ struct Acks {
     sent: Option<(Vec<u8>, Instant)>,
     /// When it has last looked at the AOFs.
     looked: Option<Instant>,
+    /// The offset of the last acknowledgement.
+    told: u64,
     /// The offset whose fsync it must hear of soon.
     asked: u64,
     /// The offset up to which the AOFs of all cores are synced; `None` while they are not on.
@@ -238,17 +240,22 @@ impl Acks {
         self.note_fsyncs(core, offset);
         // After FAILOVER it would refuse writes. A member stays in sync, because its disk could not store a vote for another set.
         let can_lead = is_member(core) || !core.aof.has_error() && core.shared.aof_progress.error().is_none();
-        let synced = self.synced.filter(|_| can_lead);
+        let mut synced = self.synced.filter(|_| can_lead);
         // FAILOVER promotes it on this word, and it would restart as the master without what is not on its disk.
         let tells_synced = settings::syncs_every_write(core.env.config()) && !confirms(core);
-        let told = synced.filter(|_| tells_synced).unwrap_or(offset);
-        if told < offset {
+        self.told = synced.filter(|_| tells_synced).map_or(offset, |synced| synced.max(self.told));
+        // The master remembers what it was told before the first AOF was complete.
+        synced.take_if(|synced| tells_synced && *synced < self.told);
+        if self.told < offset {
             probe::mark(Mark::AckAwaitsFsync);
         }
-        let (now, ack) = (Instant::now(), ack_command(&core.env, told, synced, confirms(core)));
-        let awaits_fsync = is_asked && core.env.config().persistence.appendfsync != AppendFsync::No
-            || tells_synced && !is_poll;
-        (self.asked, self.last) = (if awaits_fsync { offset } else { self.asked }, Some(now));
+        let (now, ack) = (Instant::now(), ack_command(&core.env, self.told, synced, confirms(core)));
+        self.last = Some(now);
+        if core.env.config().persistence.appendfsync == AppendFsync::No {
+            self.asked = 0;
+        } else if is_asked || tells_synced && !is_poll {
+            self.asked = offset;
+        }
         let is_known = self.sent.as_ref().is_some_and(|(sent, at)| *sent == ack && now - *at < INTERVAL);
         (is_asked || !is_known).then(|| self.sent.insert((ack, now)).0.clone())
     }
