@@ -198,15 +198,9 @@ fn all_databases_are_restored_or_the_restore_is_refused() {
     assert_eq!(["GET a", "SELECT 5", "GET a"].map(|line| client.line(line).text()), ["first", "OK", "sixth"]);
 }
 
-/// That is how a backup and `redis-cli --rdb` get their snapshots.
-#[test]
-fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
-    let (server, mut client) = whole_server(2, &["--rdbcompression", "no"]);
-    let other = ringmaster(1, &[]);
-    add(&server, other.port, &server);
-    // More than the buffers of a socket hold.
-    client.lines((0..400).map(|i| format!("SETRANGE {{b}}{i} 100000 x")));
-    let mut reader = BufReader::new(TcpStream::connect(("127.0.0.1", server.port)).expect("it listens"));
+/// Asks as a backup and `redis-cli --rdb` do. Returns the connection, at the first byte of the snapshot, and the mark of its end.
+fn ask_for_snapshot(port: u16) -> (BufReader<TcpStream>, String) {
+    let mut reader = BufReader::new(TcpStream::connect(("127.0.0.1", port)).expect("it listens"));
     let mut line = String::new();
     for (request, reply) in [("REPLCONF capa eof rdb-only 1\r\n", "+OK"), ("SYNC\r\n", "$EOF:")] {
         reader.get_mut().write_all(request.as_bytes()).expect("it is open");
@@ -215,17 +209,41 @@ fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
             assert!(reader.read_line(&mut line).is_ok_and(|len| len > 0), "no {reply}");
         }
     }
+    (reader, line["$EOF:".len()..].trim_end().to_owned())
+}
+
+#[test]
+fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
+    let (server, mut client) = whole_server(2, &["--rdbcompression", "no"]);
+    let other = ringmaster(1, &[]);
+    add(&server, other.port, &server);
+    // More than the buffers of a socket hold.
+    client.lines((0..400).map(|i| format!("SETRANGE {{b}}{i} 100000 x")));
+    let (mut reader, end_mark) = ask_for_snapshot(server.port);
     let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", other.node_ids(1)[0]);
     assert_eq!(Client::connect(server.port).line(&migrate), Value::ok());
     wait_until("the slot has left", || slots(server.port) == 8191);
-    let (mut snapshot, end_mark) = (Vec::new(), line["$EOF:".len()..].trim_end().as_bytes());
+    let mut snapshot = Vec::new();
     // A reset is as good as an end.
     let _ = reader.read_to_end(&mut snapshot);
     assert!(
-        !snapshot.ends_with(end_mark) || snapshot.len() > 40_000_000,
+        !snapshot.ends_with(end_mark.as_bytes()) || snapshot.len() > 40_000_000,
         "it seems whole, with {} bytes",
         snapshot.len()
     );
+}
+
+#[test]
+fn the_writes_during_a_backup_do_not_count_as_its_output() {
+    let limit = ["--client-output-buffer-limit", "replica 4mb 0 0", "--repl-backlog-size", "1mb"];
+    let (server, mut client) = whole_server(2, &[&["--rdbcompression", "no"], &limit[..]].concat());
+    client.lines((0..400).map(|i| format!("SETRANGE {{b}}{i} 100000 x")));
+    let (mut reader, end_mark) = ask_for_snapshot(server.port);
+    let value = "x".repeat(100_000);
+    client.lines((0..100).map(|_| format!("SET {{b}} {value}")));
+    let mut snapshot = Vec::new();
+    reader.read_to_end(&mut snapshot).unwrap_or_else(|error| panic!("{error}: {}", server.log()));
+    assert!(snapshot.ends_with(end_mark.as_bytes()), "it ends after {} bytes", snapshot.len());
 }
 
 #[test]

@@ -202,7 +202,7 @@ impl Replica {
 
     /// Whether it reads the backlog at its cursor, now or after its snapshot.
     pub fn reads_backlog(&self) -> bool {
-        self.is_online() || self.stage == ReplicaState::Receiving
+        self.is_online() || self.stage == ReplicaState::Receiving && !self.snapshot_only
     }
 
     /// The address at which it accepts clients.
