@@ -74,6 +74,26 @@ fn the_ingress_follows_a_standalone_server_until_the_switch() {
 }
 
 #[test]
+fn a_paused_replica_still_answers_its_master() {
+    let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
+    let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));
+    let mut client = server.client();
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
+    expect(&mut writer, "SET a 1;WAIT 1 0", ":1");
+    expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
+    expect(&mut writer, "SET a 2", "+OK");
+    let mut acks = || {
+        let calls = writer.info_in("commandstats", "cmdstat_replconf");
+        calls["calls=".len()..].split(',').next().unwrap().parse::<u64>().unwrap()
+    };
+    let before = acks();
+    wait_until("it has answered again and again", || acks() >= before + 3);
+    expect(&mut client, "CLIENT UNPAUSE", "+OK");
+    expect(&mut writer, "WAIT 1 0", ":1");
+    assert_eq!(client.line("GET a").text(), "2");
+}
+
+#[test]
 fn a_snapshot_that_cannot_be_used_is_freed_in_the_background() {
     let (source, _) = source("VALKEY_SERVER", &[]);
     let server = Server::start(2, &["--databases", "2"]);

@@ -133,7 +133,12 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
                 let outcome = apply(core, &commands, &mut last_writer)?;
                 Some(outcome.inspect_err(|it| failure = Some(it.why.clone())).map_err(Ended::from))
             };
-            let outcome = change_keys(task, run, |shared| shared.relay(bytes, db)).await;
+            let change = change_keys(task, run, |shared| shared.relay(bytes, db));
+            let Some(outcome) = executor::with_timeout(INTERVAL, change).await else {
+                // During a pause or a slow script, the master must not take this replica for lost.
+                acknowledge(core, &mut connection, &mut acks, false).await?;
+                continue;
+            };
             if let Some(why) = failure {
                 exit_if_configured(core, &why).await;
             }
@@ -149,20 +154,25 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
-            if confirms(&core.borrow()) {
-                let mut is_first = true;
-                poll_fn(|context| {
-                    core.borrow_mut().replication.poll_stored(std::mem::take(&mut is_first), context)
-                })
-                .await;
-            }
-            let ack = acks.next(&mut core.borrow_mut(), is_asked);
-            if let Some(ack) = ack {
-                connection.write(&ack).await?;
-            }
+            acknowledge(core, &mut connection, &mut acks, is_asked).await?;
         }
         connection.read_within(acks.time_to_next()).await.transpose()?;
     }
+}
+
+async fn acknowledge(
+    core: &RefCell<Core>,
+    connection: &mut Connection<'_>,
+    acks: &mut Acks,
+    is_asked: bool,
+) -> Result<(), Ended> {
+    if confirms(&core.borrow()) {
+        let mut is_first = true;
+        poll_fn(|context| core.borrow_mut().replication.poll_stored(std::mem::take(&mut is_first), context))
+            .await;
+    }
+    let Some(ack) = acks.next(&mut core.borrow_mut(), is_asked) else { return Ok(()) };
+    connection.write(&ack).await
 }
 
 /// Applies `propagation-error-behavior` to a command of the master that has failed.
