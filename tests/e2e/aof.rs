@@ -271,6 +271,36 @@ fn the_only_incremental_file_is_not_taken_for_history() {
 }
 
 #[test]
+fn a_first_incremental_file_that_is_listed_as_history_is_kept() {
+    let mut server = server(&["--appendonly", "yes"]);
+    server.connect_when_ok().line("SET a 1");
+    server.kill();
+    let folder = server.aof_folder();
+    fs::write(folder.join("appendonly.aof.2.incr.aof"), "").unwrap();
+    let manifest = fs::read_to_string(folder.join("appendonly.aof.manifest")).unwrap();
+    put_manifest(
+        &server,
+        &(manifest.replace("type i", "type h") + "file appendonly.aof.2.incr.aof seq 2 type i\n"),
+    );
+    server.restart(&[]).unwrap();
+    let kept = fs::read_dir(&server.folder).unwrap().map(|entry| entry.unwrap().path());
+    let has_file = |path: &PathBuf| *path != folder && path.join("appendonly.aof.1.incr.aof").exists();
+    assert_eq!(kept.filter(has_file).count(), 1, "{}", server.log());
+}
+
+#[test]
+fn a_start_leaves_an_aof_alone_whose_name_begins_with_its_own() {
+    let mut server = server(&["--appendonly", "yes", "--appendfilename", "appendonly.aof.7"]);
+    server.connect_when_ok().line("SET a 1");
+    server.kill();
+    server.restart(&["--appendfilename", "appendonly.aof"]).unwrap();
+    server.connect_when_ok();
+    server.kill();
+    server.restart(&["--appendfilename", "appendonly.aof.7"]).unwrap();
+    assert_eq!(server.connect_when_ok().line("GET a").text(), "1");
+}
+
+#[test]
 fn what_others_wrote_by_hand_loads() {
     let mut server = server(&["--appendonly", "yes", "--cluster-databases", "2"]);
     server.kill();

@@ -117,13 +117,21 @@ impl Directory {
     }
 }
 
+/// What follows the number in the `name` of a base or an incremental file. The prefix of another AOF may begin with this one.
+fn part_kind<'a>(name: &'a str, prefix: &str) -> Option<&'a str> {
+    let (number, kind) = name.strip_prefix(prefix)?.strip_prefix('.')?.split_once('.')?;
+    (number.parse::<u64>().is_ok() && matches!(kind, "base.rdb" | "base.aof" | "incr.aof")).then_some(kind)
+}
+
 /// See [`Home::unlisted`].
-fn unlisted(path: &Path, prefix: &str, parts: &[String]) -> Vec<String> {
+fn unlisted(config: &Config, path: &Path, parts: &[String]) -> Vec<String> {
     let Ok(manifest) = log::read_manifest(path) else { return Vec::new() };
+    // One bit may have made a file history. If a start loads the AOF all the same, the next rewrite would delete that file.
+    let is_doubtful = config.persistence.appendonly && manifest.retired_alone().is_some();
+    let history = if is_doubtful { &[] } else { manifest.history() };
     let is_unlisted = |name: &&String| {
-        let number = name[prefix.len()..].strip_prefix('.').and_then(|rest| rest.strip_suffix(".incr.aof"));
-        number.is_some_and(|number| number.parse::<u64>().is_ok())
-            && manifest.files().chain(manifest.history()).all(|entry| entry.name != **name)
+        part_kind(name, &config.persistence.appendfilename) == Some("incr.aof")
+            && manifest.files().chain(history).all(|entry| entry.name != **name)
             && fs::symlink_metadata(path.with_file_name(name))
                 .is_ok_and(|file| file.is_file() && file.len() > 0)
     };
@@ -160,10 +168,7 @@ impl Home {
             (name, _) => name == format!("{TEMPORARY}{prefix}.incr"),
         };
         let temporary = entries(folder).chain(entries(&aof_folder)).filter(is_temporary);
-        let is_part = |name: &String| {
-            name.strip_prefix(prefix)
-                .is_some_and(|rest| rest.is_empty() || rest.contains(".base.") || rest.contains(".incr."))
-        };
+        let is_part = |name: &String| name == prefix || part_kind(name, prefix).is_some();
         let holding = |path: &Path| Holding::of_file(path).unwrap_or_default();
         let parts = Vec::from_iter(entries(&aof_folder).map(|path| name_of(&path)).filter(is_part));
         let paths = parts.iter().map(|name| aof_folder.join(name)).chain([files.old_aof.clone()]);
@@ -190,7 +195,7 @@ impl Home {
             has_manifest: manifest.exists(),
             has_old_aof: files.old_aof.is_file(),
             is_aof_kept: fs::metadata(&manifest).is_ok_and(|manifest| manifest.nlink() > 1),
-            unlisted: unlisted(&manifest, prefix, &parts),
+            unlisted: unlisted(config, &manifest, &parts),
             aof_written_us: paths.flat_map(fs::metadata).map(changed_us).max().unwrap_or(0),
             parts,
             log: Log::at(manifest),

@@ -153,8 +153,11 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     if homes.len() > 1 && needs_save && config.ringmaster.load_mismatched_files != MismatchedFiles::AsIs {
         plan.check_save(directory, &dumps)?;
     }
+    // An AOF that goes back further than after a crash no longer has all data of its snapshot.
+    let is_repair = (!is_strict || homes.iter().any(|home| home.log.is_corrupt()))
+        && plan.cuts.iter().any(|cut| !cut.files.is_empty());
     for (core, home) in homes.iter().enumerate() {
-        let is_replaceable = home.is_dump_replaceable && dumps[core] == home.dump.as_ref();
+        let is_replaceable = home.is_dump_replaceable && !is_repair && dumps[core] == home.dump.as_ref();
         plan.add(core, appendonly && dumps[core].is_some() && !is_replaceable, Step::KeepDump);
         if !drops_aofs || home.aof().is_none() {
             plan.keep_unread_aof(core, home, appendonly);

@@ -37,6 +37,8 @@ const TABLE: &str = "
     aof           | run=1 bad                      | ! Bad file format
     aof           | run=1 dump=0                   | KeepDump Aof
     aof           | run=1 dump=1 replaceable       | Aof
+    aof           | run=1 torn dump=1 replaceable  | cut=1 Aof
+    aof corrupt   | run=1 bad dump=1 replaceable   | cut=1 KeepDump Aof
     aof           | base unlisted                  | SetPartsAside Aof
     aof           | parts dump=1                   | KeepDump SetPartsAside Dump
                   | run=1                          | Warn KeepAof Nothing
