@@ -333,6 +333,16 @@ fn a_directive_is_set_when_it_is_said_so() {
     }
 }
 
+#[test]
+fn hello_in_a_transaction_counts_after_a_slow_script() {
+    let (_server, port) = process();
+    let mut client = Client::connect(port);
+    client.lines(["CONFIG SET busy-reply-threshold 1", "MULTI"].map(String::from));
+    client.call(&["EVAL", "for i = 1, 1e7 do end", "0"]);
+    client.lines(["HELLO 3", "EXEC"].map(String::from));
+    assert!(client.line("CLIENT INFO").text().contains("resp=3"));
+}
+
 /// An EXEC for a core that is busy with a script must be refused, without affecting the script or its reply.
 #[test]
 fn a_transaction_does_not_meddle_with_a_script() {

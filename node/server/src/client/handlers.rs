@@ -80,7 +80,7 @@ pub fn reply(call: &mut Call<'_>) -> CommandResult {
     } else if call.args.is(2, "off") {
         call.client.options.reply_mode = ReplyMode::Off;
     } else if call.args.is(2, "skip") {
-        if call.client.options.reply_mode == ReplyMode::On {
+        if call.client.options.reply_mode != ReplyMode::Off {
             call.client.options.reply_mode = ReplyMode::SkipNext;
         }
     } else {

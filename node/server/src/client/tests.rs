@@ -30,6 +30,8 @@ fn client_reply_skip_covers_one_command() {
     let index = core.connect();
     let replies = ["CLIENT REPLY SKIP", "PING", "PING"].map(|request| core.request(index, request));
     assert_eq!(replies, ["", "", "+PONG"]);
+    let twice = ["CLIENT REPLY SKIP", "CLIENT REPLY SKIP", "PING", "PING"];
+    assert_eq!(twice.map(|request| core.request(index, request)), ["", "", "", "+PONG"]);
 }
 
 #[test]

@@ -146,6 +146,8 @@ fn run_rest(
     let is_complete = run_queue(core, client, &mut rest.queue, rest.slot, context_of);
     rest.user = core.access.keep_rules(None).unwrap_or_else(|| client.user().clone());
     mem::swap(client.reply_mut(), &mut rest.reply);
+    // HELLO may have changed it.
+    client.reply_mut().proto = rest.reply.proto;
     if is_complete {
         return Some(rest.failure.unwrap_or(rest.reply));
     }
