@@ -343,6 +343,28 @@ fn hello_in_a_transaction_counts_after_a_slow_script() {
     assert!(client.line("CLIENT INFO").text().contains("resp=3"));
 }
 
+#[test]
+fn a_command_from_argv_does_not_make_a_script_leave_its_core_to_publish() {
+    let (_server, port) = process();
+    let mut client = Client::connect(port);
+    let script = "local n = redis.call(ARGV[1], KEYS[1]) redis.call('PUBLISH', 'news', 'x') return n";
+    for key in KEYS {
+        assert_eq!(client.call(&["EVAL", script, "1", key, "INCR"]), Value::Integer(1));
+    }
+    assert_eq!(client.info("ringmaster_ingress_requests_locked"), "0");
+}
+
+#[test]
+fn asking_covers_a_transaction_beyond_a_slow_script() {
+    let (server, _) = process();
+    let mut client = Client::connect_when_ok(server.port);
+    let import = format!("CLUSTER SETSLOT 15495 IMPORTING {}", server.node_ids(2)[1]);
+    client.lines(["CONFIG SET busy-reply-threshold 1", &import, "ASKING", "MULTI"].map(String::from));
+    client.call(&["EVAL", "redis.call('INCR', KEYS[1]) for i = 1, 1e7 do end", "1", "a"]);
+    client.call(&["EVAL", "return redis.call('INCR', KEYS[1])", "1", "a"]);
+    assert_eq!(client.line("EXEC").items()[1], Value::Integer(2));
+}
+
 /// An EXEC for a core that is busy with a script must be refused, without affecting the script or its reply.
 #[test]
 fn a_transaction_does_not_meddle_with_a_script() {

@@ -104,6 +104,7 @@ fn check_nested(core: &mut Core, command: CommandRef, args: &Args<'_>) -> Result
         return Err(UNKNOWN);
     }
     if command.has(table::NO_MANDATORY_KEYS)
+        || command.group == table::Group::Scripting
         || command.has(table::NOSCRIPT) && !core.scripting.allows_denied_commands
     {
         return Err(DENIED);

@@ -162,8 +162,6 @@ fn complete_request(
     if let Some(whole) = whole {
         core.send_blocked_reply(caller.context, &whole, true);
         // The invalidations for its own writes have left while it was suspended, and the reply may have older values.
-        if caller.context.tracks {
-            tracking::invalidate_cache_of(core, caller.context.session);
-        }
+        tracking::invalidate_cache_of(core, caller.context.session);
     }
 }

@@ -117,9 +117,10 @@ pub(super) struct Summary {
     pub(super) selects: bool,
     /// All its keys are elements of KEYS.
     declares_keys: bool,
-    /// It may call PUBLISH, and may also use the reply, for which the cores of the subscribers must be held.
+    /// It may call PUBLISH.
     publishes: bool,
-    pub(super) counts_receivers: bool,
+    /// It uses the reply of a command that is not known, and that may be PUBLISH.
+    uses_unknown_reply: bool,
     /// The channels of the calls whose reply it uses, each with the source of the command unless that is PUBLISH for certain.
     counted: BTreeSet<(Source, Option<Source>)>,
 }
@@ -165,12 +166,14 @@ impl Summary {
         counted.map(|(channel, _)| channel)
     }
 
+    /// Whether a call with this ARGV may use the reply of PUBLISH, for which the cores of the subscribers must be held.
+    pub(super) fn counts_receivers(&self, argv: &[&[u8]]) -> bool {
+        self.uses_unknown_reply || self.counted_channels(argv).next().is_some()
+    }
+
     fn add(&mut self, call: &[Argument<'_>], is_discarded: bool, joined: &[Vec<Argument<'_>>]) {
         let source_of = |argument: &Argument<'_>| Source::of(argument, joined);
-        if !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name)) {
-            self.publishes = true;
-            self.counts_receivers |= !is_discarded;
-        }
+        self.publishes |= !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name));
         let counted =
             |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, source_of), command));
         let name = match call.first() {
@@ -181,7 +184,10 @@ impl Summary {
                 self.counted.extend(counted(Some(Source::OfCommand(*number, key))));
                 return self.keys.extend([(Source::OfCommand(*number, key), Usage::UNKNOWN)]);
             }
-            _ => return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]),
+            _ => {
+                self.uses_unknown_reply |= !is_discarded;
+                return self.keys.extend([(Source::Unknown, Usage::UNKNOWN)]);
+            }
         };
         let command = table::find_called(name).map(|command| match call.get(1) {
             Some(Argument::Literal(name)) => command.sub(name).unwrap_or(command),

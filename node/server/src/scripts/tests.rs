@@ -111,3 +111,23 @@ fn the_rest_of_a_transaction_runs_after_its_suspended_script() {
     let rest = core.output(client);
     assert!(rest.starts_with("*2 -ERR Script killed") && rest.ends_with(" :1"), "{rest}");
 }
+
+#[test]
+fn a_cache_that_follows_broadcasts_is_emptied_after_a_slow_script() {
+    let (mut core, [client, _]) = impatient_core();
+    for request in ["HELLO 3", "CLIENT TRACKING ON BCAST"] {
+        core.request(client, request);
+    }
+    assert_eq!(core.request_words(client, &["EVAL", &format!("{WAIT} return 1"), "0"]), "");
+    finish_script(&mut core);
+    assert_eq!(core.output(client), ":1 >2 $10 invalidate _");
+}
+
+#[test]
+fn no_script_can_flush_the_scripts() {
+    let mut core = Core::for_test();
+    let client = core.connect();
+    core.scripting.allows_denied_commands = true;
+    let reply = core.request_words(client, &["EVAL", "return redis.call('SCRIPT', 'FLUSH')", "0"]);
+    assert!(reply.contains("not allowed from script"), "{reply}");
+}

@@ -117,7 +117,7 @@ pub fn resume_transaction(
     let is_own = session.core == core.env.index();
     if let Some(mut client) = is_own.then(|| core.clients.take(session)).flatten() {
         let whole = permissions::run_and_refresh_user(core, &mut client, |core, client| {
-            run_rest(core, client, rest, Core::exec_context)
+            run_rest(core, client, caller, rest, Core::exec_context)
         });
         write_deferred_pushes(core, &mut client);
         core.clients.put(client);
@@ -128,8 +128,10 @@ pub fn resume_transaction(
         core.end_batch();
         return None;
     };
-    let whole =
-        run_rest(core, &mut client, rest, |_, client| ExecContext { db: client.db(), ..caller.context });
+    let whole = run_rest(core, &mut client, caller, rest, |_, client| ExecContext {
+        db: client.db(),
+        ..caller.context
+    });
     core.scripting.give_client(client);
     whole
 }
@@ -137,13 +139,16 @@ pub fn resume_transaction(
 fn run_rest(
     core: &mut Core,
     client: &mut Client,
+    caller: Caller,
     mut rest: RemainingExec,
     context_of: impl Fn(&Core, &Client) -> ExecContext,
 ) -> Option<Reply> {
     // The client's own buffer may hold earlier replies, so the transaction's reply is built in a separate one.
     mem::swap(client.reply_mut(), &mut rest.reply);
     core.access.keep_rules(Some(rest.user.clone()));
+    client.set_asking(caller.route_flags.asking);
     let is_complete = run_queue(core, client, &mut rest.queue, rest.slot, context_of);
+    client.set_asking(false);
     rest.user = core.access.keep_rules(None).unwrap_or_else(|| client.user().clone());
     mem::swap(client.reply_mut(), &mut rest.reply);
     // HELLO may have changed it.
