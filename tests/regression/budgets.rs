@@ -146,3 +146,29 @@ fn a_logged_write_is_repeated_at_any_cost_and_its_large_document_is_usable() {
         succeeds(client, line);
     }
 }
+
+#[test]
+fn the_names_that_a_slow_snapshot_notes_do_not_fill_the_memory() {
+    let server =
+        kit::ringmaster(1, &["--bootstrap", "yes", "--maxmemory", "6mb", "--rdb-key-save-delay", "1000000"]);
+    let mut client = server.connect_when_ok();
+    client.lines((0..1000).map(|i| format!("SET {i} 1")));
+    client.line("BGSAVE");
+    for job in (0..8000).map(|i| format!("{{{}}}{i:01000}", i % 1000)) {
+        assert_eq!(client.call(&["SET", &job, "1"]).text(), "OK");
+        client.call(&["DEL", &job]);
+    }
+    assert_eq!(client.info("rdb_bgsave_in_progress"), "1");
+}
+
+#[test]
+fn the_stream_for_a_slow_replica_does_not_fill_the_memory() {
+    let limits = ["--maxmemory", "12mb", "--repl-backlog-size", "1mb", "--repl-diskless-sync-delay", "0"];
+    let server = kit::ringmaster(1, &[&["--bootstrap", "yes"], &limits[..]].concat());
+    let (mut client, mut replica) = (server.connect_when_ok(), server.connect_when_ok());
+    replica.send(b"PSYNC ? -1\r\n");
+    kit::wait_until("it gets the stream", || client.info("slave0").contains("state=online"));
+    let value = "x".repeat(33_000);
+    (0..3000).for_each(|_| assert_eq!(client.call(&["SET", "a", &value]).text(), "OK"));
+    assert_eq!(client.info("connected_slaves"), "1");
+}

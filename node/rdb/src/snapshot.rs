@@ -27,7 +27,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use store::table::walk_place;
 use store::types::{Limits, Set};
-use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet};
+use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet, ValueType};
 
 use crate::writer::Writer;
 
@@ -141,7 +141,38 @@ struct Part {
     /// Slots that are not started yet.
     slots_left: SlotSet,
     /// Keys to skip, for the current slot and slots that are not started yet.
-    keys_to_skip: HashMap<Slot, Set>,
+    keys_to_skip: NotedKeys,
+}
+
+/// Names of keys by slot.
+#[derive(Default)]
+struct NotedKeys {
+    /// Each set with its memory, as it was last measured.
+    by_slot: HashMap<Slot, (Set, usize)>,
+    bytes: usize,
+}
+
+impl NotedKeys {
+    /// Returns false if it was noted before.
+    fn add(&mut self, slot: Slot, key: &[u8], limits: &Limits) -> bool {
+        let (set, bytes) = self.by_slot.entry(slot).or_insert_with(|| (Set::packed(), 0));
+        let is_new = set.add(key, limits);
+        if is_new {
+            self.bytes -= std::mem::replace(bytes, set.memory_bytes());
+            self.bytes += *bytes;
+        }
+        is_new
+    }
+
+    fn get(&self, slot: Slot) -> Option<&Set> {
+        self.by_slot.get(&slot).map(|(set, _)| set)
+    }
+
+    fn remove(&mut self, slot: Slot) -> Option<Set> {
+        let (set, bytes) = self.by_slot.remove(&slot)?;
+        self.bytes -= bytes;
+        Some(set)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -207,7 +238,7 @@ impl<F: Format> Snapshot<F> {
                     first = (first.0 + keys.slot_len(slot), first.1 + keys.slot_expires(slot));
                 }
             }
-            parts.push(Part { id, db, slots_left, keys_to_skip: HashMap::new() });
+            parts.push(Part { id, db, slots_left, keys_to_skip: NotedKeys::default() });
         }
         let mut out = Writer::new(compress);
         format.begin(first.0 as u64, first.1 as u64, &mut out);
@@ -287,7 +318,8 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
 
     fn backlog(&self) -> usize {
         let open = self.open.as_ref().map_or(0, |(value, _)| value.unshared_bytes());
-        self.out.len() + self.deferred.len() + open + self.waiting.unshared_bytes()
+        let noted: usize = self.parts.iter().map(|part| part.keys_to_skip.bytes).sum();
+        self.out.len() + self.deferred.len() + open + self.waiting.unshared_bytes() + noted
     }
 
     fn progress(&self) -> (u64, u64) {
@@ -337,7 +369,7 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
                 continue;
             };
             part.slots_left.set(slot, false);
-            let noted = part.keys_to_skip.remove(&slot);
+            let noted = part.keys_to_skip.remove(slot);
             for entry in keys.slot(slot).iter() {
                 if noted.as_ref().is_none_or(|noted| !noted.contains(entry.key())) {
                     self.keep(self.parts[index].db, entry);
@@ -349,7 +381,7 @@ impl<F: Format> SnapshotOps for Snapshot<F> {
     fn skip_slot(&mut self, slot: Slot) {
         for part in &mut self.parts {
             part.slots_left.set(slot, false);
-            part.keys_to_skip.remove(&slot);
+            part.keys_to_skip.remove(slot);
         }
         if self.walk.as_ref().is_some_and(|walk| walk.slot == slot) {
             self.walk = None;
@@ -372,7 +404,7 @@ impl<F: Format> Snapshot<F> {
                     self.walk = Some(Walk { slot, next: Some(0), todo: Vec::new() });
                     return true;
                 }
-                part.keys_to_skip.remove(&slot);
+                part.keys_to_skip.remove(slot);
                 from = slot.index();
             }
             self.parts.pop();
@@ -392,7 +424,7 @@ impl<F: Format> Snapshot<F> {
             return Some((part.db, keys.get(walk.slot, &key)?));
         }
         if let Some(next) = walk.next {
-            let noted = part.keys_to_skip.get(&walk.slot);
+            let noted = part.keys_to_skip.get(walk.slot);
             let todo = &mut walk.todo;
             walk.next = keys.walk_slot(walk.slot, next, &mut |entry| {
                 if noted.is_none_or(|noted| !noted.contains(entry.key())) {
@@ -400,7 +432,7 @@ impl<F: Format> Snapshot<F> {
                 }
             });
         } else {
-            part.keys_to_skip.remove(&walk.slot);
+            part.keys_to_skip.remove(walk.slot);
             self.walk = None;
         }
         None
@@ -408,7 +440,7 @@ impl<F: Format> Snapshot<F> {
 
     /// Records that `key` must be skipped. Returns false if it was recorded before.
     fn skip_key(&mut self, part: usize, slot: Slot, key: &[u8]) -> bool {
-        self.parts[part].keys_to_skip.entry(slot).or_insert_with(Set::packed).add(key, &self.noted_limits)
+        self.parts[part].keys_to_skip.add(slot, key, &self.noted_limits)
     }
 
     /// Writes the record of a key out of order.

@@ -83,7 +83,12 @@ impl Backlog {
         while !bytes.is_empty() {
             if self.tail.len() == self.tail.capacity() {
                 self.freeze();
-                self.tail.reserve_exact(bytes.len().clamp(BLOCK_BYTES, MAX_BLOCK_BYTES));
+                // The allocator would round other sizes up, and eviction would count the difference.
+                self.tail.reserve_exact(if bytes.len() < MAX_BLOCK_BYTES {
+                    BLOCK_BYTES
+                } else {
+                    MAX_BLOCK_BYTES
+                });
             }
             let (now, later) = bytes.split_at(bytes.len().min(self.tail.capacity() - self.tail.len()));
             self.tail.extend_from_slice(now);

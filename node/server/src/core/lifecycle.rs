@@ -180,6 +180,8 @@ impl Core {
 
     /// Retries all requests that were held back. Those that must still wait are held back again.
     pub fn resume_paused(&mut self) {
+        // A paused core has offered no keys for eviction.
+        eviction::publish_offer(self);
         self.clients.resume_postponed();
         self.blocked.retry_postponed();
         self.coordinator.retry_postponed(|sibling| self.mesh.send(sibling, || Message::RetryTransactions));

@@ -30,7 +30,9 @@ pub(super) fn must_not_evict(core: &Core) -> bool {
     replica || core.pause.is_on() || core.scripting.is_busy()
 }
 
-pub(super) fn publish_offer(core: &mut Core, is_loading: bool) {
+/// Tells the siblings what this core could evict.
+pub fn publish_offer(core: &Core) {
+    let is_loading = core.loading.is_loading();
     let count = |of: fn(&Keyspace) -> usize| {
         if is_loading || must_not_evict(core) { 0 } else { core.data.keys().sum(of) as u64 }
     };

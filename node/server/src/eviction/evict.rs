@@ -161,11 +161,10 @@ fn evict_until(core: &mut Core, is_forbidden: bool, is_late: impl Fn() -> bool) 
         } else if must_stop() {
             return EvictionResult::MoreToEvict;
         }
-        let is_loading = core.loading.is_loading();
         if has_siblings && evicts && !is_forbidden {
             find_candidate(core, 1);
         }
-        publish_offer(core, is_loading);
+        publish_offer(core);
         let Some(core_index) = best_core(core) else { return EvictionResult::NothingToEvict };
         let (shared, limit) = (&core.shared.memory, core.eviction.limit);
         if core_index != own && shared.debt(core_index) >= limit.debt_max {

@@ -33,8 +33,7 @@ pub fn publish_memory(core: &mut Core) {
 /// The same, and clears `paid` bytes of its debt.
 pub(super) fn settle(core: &mut Core, paid: i64) {
     // First, or a sibling might evict keys for garbage that it does not know of.
-    let is_loading = core.loading.is_loading();
-    publish_offer(core, is_loading);
+    publish_offer(core);
     core.mesh.measure_buffers();
     let counted = counted_memory(core);
     core.eviction.published = counted;

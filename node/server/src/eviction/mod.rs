@@ -28,6 +28,7 @@ mod tests;
 use std::time::{Duration, Instant};
 
 pub use choice::may_refuse_writes;
+pub use choice::publish_offer;
 use config::MaxmemoryPolicy;
 pub use evict::{check_memory, continue_eviction, end_wait, make_room};
 use memory::Limit;

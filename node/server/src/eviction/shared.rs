@@ -93,10 +93,10 @@ impl SharedMemory {
     }
 
     pub(super) fn set_offer(&self, core: u16, Offer { score, keys, expiring }: Offer) {
-        self.of(core)
-            .offer
-            .iter()
-            .zip([score, keys, expiring])
+        // With nothing to evict, each request comes here and then reads all offers. A store would take their cache lines away.
+        let fields = self.of(core).offer.iter().zip([score, keys, expiring]);
+        fields
+            .filter(|(field, value)| field.load(Relaxed) != *value)
             .for_each(|(field, value)| field.store(value, Relaxed));
     }
 

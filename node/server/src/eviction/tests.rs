@@ -109,3 +109,13 @@ fn nothing_is_evicted_during_loading() {
     cores.settle();
     assert_eq!(cores.keys(), [1, 0]);
 }
+
+#[test]
+fn a_core_offers_its_keys_again_as_soon_as_its_pause_ends() {
+    let mut cores = Cores::new(VolatileLru);
+    assert_eq!(cores.request(1, "SET {a}expiring 1 EX 1000"), "+OK");
+    assert_eq!(cores.request(1, "CLIENT PAUSE 100000 WRITE"), "+OK");
+    cores.set_limit(i64::MAX);
+    assert_eq!(cores.request(1, "CLIENT UNPAUSE"), "+OK");
+    assert_eq!(cores.0[0].0.shared.memory.offer(1).expiring, 1);
+}
