@@ -101,6 +101,21 @@ fn a_full_disk_ends_a_server_that_must_not_lose_a_write() {
 }
 
 #[test]
+fn a_write_that_no_file_has_is_not_acknowledged_while_a_save_suspends_the_fsyncs() {
+    let Some(disk) = SmallDisk::new(900 << 10) else { return };
+    let slow =
+        ["--no-appendfsync-on-rewrite", "yes", "--rdb-key-save-delay", "1000000", "--dir", &disk.path()];
+    let mut server = server(&[&ALWAYS[..], &slow].concat());
+    let mut client = server.connect_when_ok();
+    client.lines((0..100).map(|i| format!("SET {i} 1")));
+    expect(&mut client, "BGSAVE", "+Background saving started");
+    client.send(&command(&format!("SET large {}", "x".repeat(1 << 20))));
+    assert_eq!(client.read(), None);
+    assert!(server.log().contains("Can't recover from AOF write error"), "{}", server.log());
+    server.kill();
+}
+
+#[test]
 fn an_automatic_rewrite_that_has_failed_is_tried_again_without_a_further_write() {
     let Some(disk) = SmallDisk::new(1200 << 10) else { return };
     let mut server = server(&["--appendonly", "yes", "--rdbcompression", "no", "--dir", &disk.path()]);

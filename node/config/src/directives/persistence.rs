@@ -40,7 +40,7 @@ group! {
     /// When the AOF is synced to disk: once per second, before each reply to a write, or when the operating system
     /// decides.
     appendfsync: AppendFsync = one_of("appendfsync", AppendFsync::WORDS, "everysec");
-    /// Do not sync the AOF to disk while it is being rewritten.
+    /// Do not sync the AOF to disk while it is being rewritten, or during a background save.
     no_appendfsync_on_rewrite: bool = yes_no("no-appendfsync-on-rewrite", "no");
     /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     auto_aof_rewrite_percentage: u32 =

@@ -171,7 +171,11 @@ fn commit_file(core: &mut Core, ring: &mut ClientRing, offset: u64) -> u64 {
         mark_offset(core);
     }
     let has_failed = !grouped && !core.aof.write();
-    if has_failed && policy == AppendFsync::Always {
+    // Also while `no-appendfsync-on-rewrite` suspends the fsyncs.
+    if has_failed
+        && core.env.config().persistence.appendfsync == AppendFsync::Always
+        && !core.aof.needs_rewrite()
+    {
         fatal("Can't recover from AOF write error when the AOF fsync policy is 'always'. Exiting...");
     }
     // A master refuses further writes, so its files stay better than those of a replica that is far behind.
