@@ -100,3 +100,57 @@ fn a_group_keeps_its_place_in_a_stream_that_has_counted_to_its_limit() {
     let again = restart(&mut server).line(read).to_string();
     assert!(!again.contains("2-0"), "{again}");
 }
+
+/// Two cores, and a client of their ingress that has saved them, and then written a key on each.
+fn written_after_a_save(more: &[&str]) -> (Process, Client) {
+    let ingress = kit::free_ports(1);
+    let args =
+        ["--bootstrap", "yes", "--enable-debug-command", "yes", "--ingress-port", &ingress.to_string()];
+    let server =
+        ringmaster(2, &[&args[..], &["--enable-protected-configs", "yes", "--save", ""], more].concat());
+    let mut client = Client::connect_when_ok(ingress);
+    client.lines(["SET c 1", "SAVE", "MSET a 1 b 1"].map(String::from));
+    (server, client)
+}
+
+#[test]
+fn a_reload_in_a_transaction_loads_nothing_if_its_save_fails() {
+    let (server, mut client) = written_after_a_save(&[]);
+    let manifest = server.folder.join(format!("{}/dump.rdb.manifest", server.port));
+    fs::remove_file(&manifest).and_then(|()| fs::create_dir(&manifest)).unwrap();
+    client.lines(["MULTI", "DEBUG RELOAD"].map(String::from));
+    assert!(matches!(client.line("EXEC").items(), [Value::Error(_)]));
+    assert_eq!(client.line("EXISTS a b c"), Value::Integer(3));
+}
+
+#[test]
+fn a_save_after_a_reload_of_the_aof_has_all_keys() {
+    let (_server, mut client) = written_after_a_save(&["--appendonly", "yes"]);
+    client.lines(["DEBUG LOADAOF", "MULTI", "DEBUG RELOAD", "EXEC"].map(String::from));
+    assert_eq!(client.line("EXISTS a b c"), Value::Integer(3));
+}
+
+#[test]
+fn a_directory_can_be_set_after_a_command_that_has_failed_to() {
+    let (server, _) = written_after_a_save(&["--appendonly", "yes"]);
+    let (new, taken) = (server.folder.join("new"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    fs::create_dir(&new).unwrap();
+    let (mut client, set) = (server.connect_when_ok(), format!("CONFIG SET dir {}", new.display()));
+    let refusal = client.line(&format!("{set} port {}", taken.local_addr().unwrap().port()));
+    assert!(refusal.text().contains("Unable to listen"), "{refusal}");
+    assert_eq!(client.line(&set), Value::ok());
+}
+
+#[test]
+fn an_aof_that_is_turned_on_with_a_new_directory_leaves_nothing_in_the_old_one() {
+    let (mut server, mut client) = written_after_a_save(&[]);
+    let new = server.folder.join("new");
+    fs::create_dir(&new).unwrap();
+    assert_eq!(client.line(&format!("CONFIG SET dir {} appendonly yes", new.display())), Value::ok());
+    assert_eq!(client.line("INCR a"), Value::Integer(2));
+    wait_until("the AOFs are complete", || client.line("WAITAOF 1 0 10").to_string() == "*[:1, :0]");
+    assert!(!server.folder.join(format!("{}/unfinished", server.port)).exists());
+    server.kill();
+    server.restart(&["--dir", &new.display().to_string(), "--appendonly", "yes"]).unwrap();
+    assert_eq!(Client::connect_when_ok(server.port + 1).line("GET a").text(), "2");
+}

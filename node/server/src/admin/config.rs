@@ -104,15 +104,9 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let mut new_password = false;
     let (version, config) = process.shared_config().change(|newest| -> Result<Config, Error> {
         let change = newest.set(&settings, context).map_err(refused)?;
-        let switches_log = change.changed.contains(&"appendonly");
         check_files_can_change(core, &change).map_err(refused)?;
         new_password = change.changed.contains(&"requirepass");
-        let config = apply(core, newest, change).map_err(refused)?;
-        if switches_log {
-            let failed = |why: &str| refused(SetError::Failed("appendonly".to_owned(), why.to_owned()));
-            switch_aof(core, config.persistence.appendonly).map_err(failed)?;
-        }
-        Ok(config)
+        apply(core, newest, change).map_err(refused)
     })?;
     core.mesh.send_to_all(|| Message::Config(version, Box::new(config.clone())));
     core.adopt_config(version, config);
@@ -162,9 +156,9 @@ fn refused(error: SetError) -> Error {
     }
 }
 
-/// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners.
-fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> {
-    let process = core.env.process();
+/// Applies the changed directives that concern the whole process: TLS, working directory, logging, listeners and the AOF.
+fn apply(core: &mut Core, old: &Config, change: Change) -> Result<Config, SetError> {
+    let process = &core.env.process().clone();
     let Change { mut config, changed, named } = change;
     if changed.iter().any(|name| is_per_core_port(name.as_bytes())) {
         config
@@ -188,16 +182,27 @@ fn apply(core: &Core, old: &Config, change: Change) -> Result<Config, SetError> 
                 process::descriptors::make_room(config.limits.maxclients, process.core_count(), bus);
             }
             "dir" => {
-                let dir = Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
-                config.general.dir = dir.clone();
+                config.general.dir =
+                    Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
                 new_dir::prepare(process, &core.shared.locks, old, &config).map_err(failed)?;
-                std::env::set_current_dir(&dir).map_err(|e| failed(e.to_string()))?;
             }
             "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),
             _ => {}
         }
     }
     update_listeners(process, &changed, old, &config)?;
+    if changed.contains(&"appendonly") {
+        switch_aof(core, old, &config).map_err(|why| {
+            _ = update_listeners(process, &changed, &config, old);
+            SetError::Failed("appendonly".to_owned(), why.to_owned())
+        })?;
+    }
+    // Last, because a command that fails must leave it as it was.
+    if changed.contains(&"dir")
+        && let Err(error) = std::env::set_current_dir(&config.general.dir)
+    {
+        warning!("Can't chdir to '{}': {error}", config.general.dir);
+    }
     Ok(config)
 }
 
@@ -272,9 +277,11 @@ pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 /// Turns the append-only file of this core on or off. This can fail, so it comes before the change is committed.
-fn switch_aof(core: &mut Core, on: bool) -> Result<(), &'static str> {
+fn switch_aof(core: &mut Core, old: &Config, new: &Config) -> Result<(), &'static str> {
+    let on = new.persistence.appendonly;
     if on {
         core.shared.aof_progress.begin_run();
     }
-    storage::set_aof_enabled(core, on)
+    // In another directory, it begins when the core has the new configuration.
+    if on && new.general.dir != old.general.dir { Ok(()) } else { storage::set_aof_enabled(core, on) }
 }

@@ -146,6 +146,10 @@ fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: 
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);
         let part = reply_of_part(core, client, command, &Args::new(words), (context.session, 0));
+        if merge == ReplyMerge::Ok && to_bytes(&part).starts_with(b"-") {
+            // The other parts may rely on this one: DEBUG RELOAD would load files that it has not saved.
+            return client.reply_mut().append(&part);
+        }
         merged = whole.add(&to_bytes(&part), proto);
     }
     let parts = core.on_cores(&cores, |core| {

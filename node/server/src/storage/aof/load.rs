@@ -111,6 +111,7 @@ pub fn reload_aof(core: &mut Core) -> Result<(), String> {
     crate::definitions::indexes::files_loaded(core);
     core.update_recording();
     core.data.clear_dirty();
+    core.saves.note_reload();
     loaded
 }
 

@@ -166,5 +166,6 @@ fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
     core.data.before_reload();
     reading.install(core, present)?;
     core.data.clear_dirty();
+    core.saves.note_reload();
     Ok(())
 }

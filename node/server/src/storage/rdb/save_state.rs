@@ -164,6 +164,11 @@ impl Saves {
         self.results.count += 1;
     }
 
+    /// Notes that the keys were loaded again, and may differ from the last save although no change is counted.
+    pub(in crate::storage) fn note_reload(&mut self) {
+        self.saved_stamp = 0;
+    }
+
     /// Notes a failed background save.
     pub(in crate::storage) fn note_failure(&mut self) {
         // The next save must not skip this core: only that ends its refusal of writes.
