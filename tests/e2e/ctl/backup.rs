@@ -157,6 +157,18 @@ fn a_restore_that_has_failed_goes_on() {
 }
 
 #[test]
+fn a_restore_outlasts_the_timeout_of_idle_clients() {
+    let (_server, before, backup) = backed_up();
+    let target = ringmaster(2, &["--bootstrap", "yes", "--timeout", "1"]);
+    // The tool waits for one core, and has nothing to say to the other.
+    for port in [target.port, target.port + 1] {
+        assert_eq!(Client::connect_when_ok(port).line("CLIENT PAUSE 3000 WRITE"), Value::ok());
+    }
+    let said = succeeds(target.port, &["restore", text(&backup)]);
+    assert!(said.contains(&format!("restored {} keys", before.0.len())), "{said}");
+}
+
+#[test]
 fn a_restore_outlives_a_kill_without_an_aof() {
     let (_server, before, backup) = backed_up();
     let (mut target, _) = whole_server(2, &["--save", "3600 1"]);

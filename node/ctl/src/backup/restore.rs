@@ -4,6 +4,7 @@
 //! save after that, which must not have this key.
 
 use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use base::{SLOT_COUNT, key_slot};
 use client::{Admin, Value, encode_command};
@@ -18,6 +19,9 @@ use crate::snapshot::STEP_BYTES;
 use crate::survey::{Address, Node, Session, Survey};
 use crate::{Result, save};
 
+/// Less than the shortest `timeout`.
+const IDLE_MAX: Duration = Duration::from_millis(800);
+
 pub const MARK: &str = "ringmaster-ctl:unfinished-restore";
 
 /// The most commands in a batch. Their replies must fit into the buffers of a socket.
@@ -30,7 +34,10 @@ const SAMPLES: u64 = 10_000;
 struct Target {
     address: Address,
     admin: Admin,
+    /// When that connection was last used, and in which database.
+    used: (Instant, DbIndex),
     family: Family,
+    /// The database after the commands in `unsent`.
     database: DbIndex,
     unsent: Vec<u8>,
     /// For each command in `unsent`, the beginning of its key.
@@ -59,7 +66,7 @@ pub fn restore(session: &mut Session, options: &Restore) -> Result<()> {
     let (mut targets, by_slot) = connect(session, &survey)?;
     let marked = by_slot[key_slot(MARK.as_bytes()).index()];
     let keys: u64 = survey.owners().map(|node| node.info.keys()).sum();
-    let resumes = targets[marked].admin.call(&["GET", MARK])?.text() == backup.id
+    let resumes = targets[marked].admin(session)?.call(&["GET", MARK])?.text() == backup.id
         || unsaved.iter().all(|it| it.is_set(session, &survey));
     if keys > 0 && !merge && !resumes {
         return Err(format!(
@@ -75,10 +82,12 @@ pub fn restore(session: &mut Session, options: &Restore) -> Result<()> {
                 "The backup has keys in database {last}, which the cluster lacks ({why}). Nothing was changed."
             )
         };
-        target.admin.call(&["SELECT", &last]).map_err(lacks)?;
-        target.database = backup.summary.last_database;
+        target.admin(session)?.call(&["SELECT", &last]).map_err(lacks)?;
+        (target.database, target.used.1) = (backup.summary.last_database, backup.summary.last_database);
     }
-    if let Some(why) = lack_of_memory(&missing_sizes(&backup, &mut targets, &by_slot, &survey)?, &survey) {
+    if let Some(why) =
+        lack_of_memory(&missing_sizes(session, &backup, &mut targets, &by_slot, &survey)?, &survey)
+    {
         // In an empty cluster, an attempt puts nothing at risk.
         if keys > 0 && merge && !force {
             return Err(unchanged(format!("{why} Raise maxmemory, or add --force.")));
@@ -95,12 +104,12 @@ pub fn restore(session: &mut Session, options: &Restore) -> Result<()> {
         save::masters(session)?;
     }
     let mut run = || {
-        targets[marked].call(&["SET", MARK, &backup.id])?;
-        let gaps = define(&backup, &mut targets, merge)?;
-        load(&backup, &mut targets, &by_slot)?;
+        targets[marked].call(session, &["SET", MARK, &backup.id])?;
+        let gaps = define(session, &backup, &mut targets, merge)?;
+        load(session, &backup, &mut targets, &by_slot)?;
         check_nothing_lost(&survey, &session.survey()?)?;
         unsaved.iter().for_each(|mark| mark.put(session, &survey, true));
-        targets[marked].call(&["DEL", MARK]).map(|()| gaps)
+        targets[marked].call(session, &["DEL", MARK]).map(|()| gaps)
     };
     let gaps = run()
         .map_err(|why| format!("{why}\nThe restore is incomplete. Run the same command again to go on."))?;
@@ -144,6 +153,7 @@ fn lack_of_memory(sizes: &[u64], survey: &Survey) -> Option<String> {
 
 /// The memory of the keys of `backup` by slot. If they do not all fit, those that exist already are left out.
 fn missing_sizes(
+    session: &Session,
     backup: &Backup,
     targets: &mut [Target],
     by_slot: &[usize],
@@ -161,7 +171,7 @@ fn missing_sizes(
             let (slot, bytes) = (key_slot(entry.key()).index(), std::mem::take(&mut unasked));
             let target = &mut targets[by_slot[slot]];
             target.select(database);
-            target.flush()?;
+            target.flush(session)?;
             sizes[slot] +=
                 if target.admin.ask(&[b"EXISTS", entry.key()])?.integer() == 0 { bytes } else { 0 };
         }
@@ -182,6 +192,7 @@ fn connect(session: &Session, survey: &Survey) -> Result<(Vec<Target>, Vec<usize
         Ok(Target {
             address: address.clone(),
             admin,
+            used: (Instant::now(), 0),
             family,
             database: 0,
             unsent: Vec::new(),
@@ -203,9 +214,15 @@ fn connect(session: &Session, survey: &Survey) -> Result<(Vec<Target>, Vec<usize
 }
 
 /// Creates the function libraries and the search indexes. Returns a line for each that the cluster does not get.
-fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeSet<String>> {
+fn define(
+    session: &Session,
+    backup: &Backup,
+    targets: &mut [Target],
+    merge: bool,
+) -> Result<BTreeSet<String>> {
     let mut gaps = BTreeSet::new();
-    for Target { admin, .. } in targets.iter_mut() {
+    for target in targets.iter_mut() {
+        let admin = target.admin(session)?;
         for code in &backup.summary.functions {
             let Err(why) = admin.ask(&[b"FUNCTION", b"LOAD", code]) else { continue };
             if !why.contains("already exists") {
@@ -225,7 +242,7 @@ fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeS
     // One node defines an index for the whole cluster.
     for command in &backup.summary.indexes {
         let name = command[1].escape_ascii();
-        match targets[0].admin.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
+        match targets[0].admin(session)?.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
             Ok(_) => {}
             Err(why) if why.contains("already exists") => {
                 say!("The search index or alias {name} exists, and stays as it is.")
@@ -236,14 +253,14 @@ fn define(backup: &Backup, targets: &mut [Target], merge: bool) -> Result<BTreeS
     Ok(gaps)
 }
 
-fn load(backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()> {
+fn load(session: &Session, backup: &Backup, targets: &mut [Target], by_slot: &[usize]) -> Result<()> {
     let (mut progress, mut sent) = (Progress::begin(), 0);
     backup.read(|database, entry| {
         sent += 1;
         progress.show(|| format!("{sent} of {} keys", backup.summary.keys));
-        targets[by_slot[key_slot(entry.key()).index()]].add(database, entry)
+        targets[by_slot[key_slot(entry.key()).index()]].add(session, database, entry)
     })?;
-    targets.iter_mut().try_for_each(Target::flush)
+    targets.iter_mut().try_for_each(|target| target.flush(session))
 }
 
 /// # Errors
@@ -267,10 +284,22 @@ fn check_nothing_lost(before: &Survey, after: &Survey) -> Result<()> {
 }
 
 impl Target {
+    /// The connection. A server with `timeout` may have closed one that was idle while the others got their keys.
+    fn admin(&mut self, session: &Session) -> Result<&mut Admin> {
+        if self.used.0.elapsed() > IDLE_MAX {
+            self.admin = session.connect(&self.address, session.patience)?;
+            if self.used.1 != 0 {
+                self.admin.call(&["SELECT", &self.used.1.to_string()])?;
+            }
+        }
+        self.used.0 = Instant::now();
+        Ok(&mut self.admin)
+    }
+
     /// Runs a command in the first database.
-    fn call(&mut self, words: &[&str]) -> Result<()> {
+    fn call(&mut self, session: &Session, words: &[&str]) -> Result<()> {
         self.select(0);
-        self.flush()?;
+        self.flush(session)?;
         self.admin.call(words).map(drop)
     }
 
@@ -281,7 +310,7 @@ impl Target {
         }
     }
 
-    fn add(&mut self, database: DbIndex, entry: &Entry) -> Result<()> {
+    fn add(&mut self, session: &Session, database: DbIndex, entry: &Entry) -> Result<()> {
         self.select(database);
         let (expiry, payload) = (
             entry.expire_at().unwrap_or(0).to_string(),
@@ -290,11 +319,17 @@ impl Target {
         let words: [&[u8]; 5] = [b"RESTORE", entry.key(), expiry.as_bytes(), &payload, b"ABSTTL"];
         resp::write_command(&mut self.unsent, words.into_iter());
         self.names.push(entry.key().iter().take(100).copied().collect());
-        if self.names.len() >= BATCH || self.unsent.len() >= STEP_BYTES { self.flush() } else { Ok(()) }
+        if self.names.len() >= BATCH || self.unsent.len() >= STEP_BYTES {
+            self.flush(session)
+        } else {
+            Ok(())
+        }
     }
 
-    fn flush(&mut self) -> Result<()> {
-        self.admin.send(&std::mem::take(&mut self.unsent))?;
+    fn flush(&mut self, session: &Session) -> Result<()> {
+        let unsent = std::mem::take(&mut self.unsent);
+        self.admin(session)?.send(&unsent)?;
+        self.used.1 = self.database;
         for name in std::mem::take(&mut self.names) {
             match self.admin.receive()? {
                 Value::Error(text) if text.starts_with("BUSYKEY") => self.kept += 1,

@@ -283,17 +283,19 @@ impl Session {
         let (mut progress, mut seen, mut since) = (Progress::begin(), Vec::new(), Instant::now());
         loop {
             let start = Instant::now();
-            let state = match self.survey() {
+            let (state, loads) = match self.survey() {
                 Ok(survey) => match advance(self, &survey)? {
-                    Some(state) => state,
+                    // It names only a few nodes, and these may be waiting for others that load.
+                    Some(state) => (state, Vec::from_iter(survey.nodes.iter().filter_map(Node::progress))),
                     None => return Ok(survey),
                 },
-                Err(why) => why,
+                Err(why) => (why, Vec::new()),
             };
             progress.show(|| format!("waiting: {state}"));
             // Attempts that fail again and again in the same ways are no progress.
-            if !seen.contains(&state) {
-                seen.push(state);
+            let whole = (state.clone(), loads);
+            if !seen.contains(&whole) {
+                seen.push(whole);
                 seen.drain(..seen.len().saturating_sub(256));
                 since = Instant::now();
             } else if since.elapsed() > self.patience {
