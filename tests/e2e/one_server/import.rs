@@ -74,6 +74,21 @@ fn the_ingress_follows_a_standalone_server_until_the_switch() {
 }
 
 #[test]
+fn info_tells_of_a_synchronization_and_counts_each_command_of_the_master_once() {
+    let source =
+        standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0", "--rdbcompression", "no"]);
+    let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));
+    writer.lines((0..20).map(|i| format!("SETRANGE {i} 100000 x")));
+    expect(&mut writer, "CONFIG SET rdb-key-save-delay 100000", "+OK");
+    let mut client = server.client();
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
+    wait_until("it loads", || client.info("async_loading") == "1");
+    expect(&mut writer, "MSET a 1 b 2 c 3;WAIT 1 0", ":1");
+    assert_eq!(client.info("async_loading"), "0");
+    assert!(client.info_in("commandstats", "cmdstat_mset").starts_with("calls=1,"));
+}
+
+#[test]
 fn a_paused_replica_still_answers_its_master() {
     let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
     let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));

@@ -112,6 +112,11 @@ impl Replication {
         Some(if master.link.is_up() { seconds_since(env, master.heard_ms) } else { -1 })
     }
 
+    /// Whether the process is receiving a snapshot for all its cores.
+    pub fn is_process_syncing(&self) -> bool {
+        self.process.with(|shared| shared.master()).is_some_and(|master| master.link.snapshot().is_some())
+    }
+
     fn reported_master(&self) -> Option<MasterReport> {
         self.master().or_else(|| self.process.with(|shared| shared.master()))
     }

@@ -49,7 +49,7 @@ pub fn add_persistence(core: &Core, fields: &mut Fields) {
     let (is_syncing, serves_old_data) =
         (core.replication.incoming_snapshot().is_some(), shows_old_data(core.env.config()));
     fields.max("loading", core.loading.is_loading() || is_syncing && !serves_old_data);
-    fields.max("async_loading", is_syncing && serves_old_data);
+    fields.max("async_loading", is_syncing && serves_old_data || core.replication.is_process_syncing());
     add_rdb(core, fields);
     core.aof.add_aof(fields);
     fields.max("storage_stalled_files", stalled_files(&core.env));

@@ -205,7 +205,8 @@ fn run_on_owners(core: &mut Core, parts: &[Part<'_>], serial: &SlotSet, stream: 
                 let keys = commands().filter_map(|(command, _, mut words)| command.slot.zip(words.nth(1)));
                 prefetch_keys(&core.cluster, &core.data, keys);
                 for (command, db, words) in commands().filter(|(command, ..)| !command.is_in(serial)) {
-                    let (words, context) = (Words::from_iter(words), imported_context(core, db));
+                    let (words, context) =
+                        (Words::from_iter(words), imported_context(core, db, command.counts));
                     let outcome =
                         core.run_data(&mut reply, command.row, &Args::new(&words), command.slot, context);
                     if let Err(error) = outcome.and_then(|()| check_reply(&reply)) {
@@ -222,7 +223,8 @@ fn run_on_owners(core: &mut Core, parts: &[Part<'_>], serial: &SlotSet, stream: 
 
 fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> Result<(), Failure> {
     let (command, db, words) = piece.command(index, stream);
-    let (words, context, mut reply) = (Words::from_iter(words), imported_context(core, db), Reply::default());
+    let (words, context, mut reply) =
+        (Words::from_iter(words), imported_context(core, db, command.counts), Reply::default());
     let outcome = with_internal_client(core, &mut reply, context, |core, client| {
         core.call_once(client, command.row, &Args::new(&words), None, context)
     });
@@ -234,8 +236,8 @@ pub(super) fn takes_writes(core: &Core) -> bool {
     holds_nothing_back(core) && !core.scripting.is_busy()
 }
 
-fn imported_context(core: &Core, db: DbIndex) -> ExecContext {
-    ExecContext { origin: Origin::Ingress, ..ExecContext::replay(core.env.index(), db) }
+fn imported_context(core: &Core, db: DbIndex, counts: bool) -> ExecContext {
+    ExecContext { origin: Origin::Ingress, counts, ..ExecContext::replay(core.env.index(), db) }
 }
 
 /// Fails if `reply` is an error.

@@ -43,6 +43,8 @@ pub(super) struct Command {
     db: Option<DbIndex>,
     /// The slot of its keys, if it needs no other.
     pub(super) slot: Option<Slot>,
+    /// It is no further part of a command that was split by its keys.
+    pub(super) counts: bool,
     /// Its part of [`Piece::words`].
     words: Range<usize>,
 }
@@ -173,13 +175,21 @@ impl Piece {
         router: &Router<'_, impl Fn(Slot) -> Option<u16>>,
     ) {
         let args = &Args::new(words);
+        let mut counts = true;
         let mut add = |slot: Option<Slot>, name: &[&[u8]], rest: &[&[u8]]| {
             let (first, start) =
                 (self.words.len(), |word: &[u8]| word.as_ptr().addr() - stream.as_ptr().addr());
             self.words.extend(name.iter().chain(rest).map(|word| start(word)..start(word) + word.len()));
             self.by_core[slot.and_then(&router.owner).map_or(router.cores, usize::from)]
                 .push(self.commands.len());
-            self.commands.push(Command { row, db: self.end.db, slot, words: first..self.words.len() });
+            let counts = std::mem::take(&mut counts);
+            self.commands.push(Command {
+                row,
+                db: self.end.db,
+                slot,
+                counts,
+                words: first..self.words.len(),
+            });
         };
         match (route::keys_of(&row, args), row.cross_core) {
             (KeySlots::In(slot), _) if matches!(row.run, Run::Data(_)) && !row.has_patterns(args) => {
