@@ -104,6 +104,9 @@ fn transactions_go_where_their_slot_goes() {
         client.line("EXEC"),
         Value::Error("TRYAGAIN Multiple keys request during rehashing of slot".into())
     );
+    // An ASK for one command would send the whole transaction to the target, although a key of it is here.
+    begin(&mut client, &["SET bar{bar} 1", "INCR bar"]);
+    assert!(client.line("EXEC").text().starts_with("TRYAGAIN"));
     begin(&mut client, &["GET bar"]);
     Client::connect(here).line("DEL bar");
     assert_eq!(client.line("EXEC"), Value::Error(format!("ASK {BAR} 127.0.0.1:{there}")));

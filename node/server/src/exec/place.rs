@@ -79,7 +79,7 @@ pub fn place_request(
         // It waits here until the replicas know that its key has left.
         Route::Ask(_) if core.migration.holds_command(Some(slot), command, args, flags) => {}
         // EXEC decides. The client would take all keys to the target, which may have only a copy of the others.
-        Route::Ask(_) if client.in_multi() && core.migration.may_leave_copies(&core.cluster, slot) => {}
+        Route::Ask(_) if client.in_multi() => {}
         elsewhere => match route::sibling_of(&core.cluster, &elsewhere).filter(|_| is_ingress) {
             Some(_) if stays => {}
             Some((core, asking)) => return Ok(Place::Sibling { core, slot, asking }),

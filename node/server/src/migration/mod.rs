@@ -113,14 +113,6 @@ impl Migration {
         (exported().flat_map(SlotSet::iter).chain(held), count)
     }
 
-    /// Whether the target of `slot` may have or get copies that a later MIGRATE replaces, as after a failover of this node.
-    pub fn may_leave_copies(&self, cluster: &Cluster, slot: Slot) -> bool {
-        cluster.config().synchronous
-            || cluster.has_replicas()
-            || cluster.is_move_interrupted(slot)
-            || self.holds_writes_in(slot)
-    }
-
     /// How often MIGRATE has begun to send keys.
     pub fn migrate_calls(&self) -> u64 {
         self.migrate.calls

@@ -108,7 +108,7 @@ fn route_key(
     match route {
         Route::Here => Ok(None),
         // The client would take all keys of its request to the target, which may have only a copy of the others.
-        Route::Ask(_) if minds_copies && core.migration.may_leave_copies(&core.cluster, slot) => {
+        Route::Ask(_) if minds_copies => {
             probe::mark(Mark::IngressWithholdsAsk);
             Err(Obstacle::Route(route::TRY_AGAIN))
         }
