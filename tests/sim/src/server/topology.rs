@@ -81,8 +81,10 @@ impl View {
         contains(&self.myself.slots, slot)
     }
 
+    /// A slot that is left with a replica, such as the predecessor of this node, is still to be claimed.
     pub fn knows_owner(&self, slot: u16) -> bool {
-        self.owns(slot) || self.others.iter().any(|other| contains(&other.slots, slot))
+        self.owns(slot)
+            || self.others.iter().any(|other| other.master.is_none() && contains(&other.slots, slot))
     }
 }
 
