@@ -27,7 +27,7 @@ use base::Slot;
 use base::probe::{self, Mark};
 use store::table::walk_place;
 use store::types::{Limits, Set};
-use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet, ValueType};
+use store::{Databases, DbIndex, EntryRef, Frozen, KeyspaceId, LazyFreeQueue, SlotSet};
 
 use crate::writer::Writer;
 
@@ -144,10 +144,13 @@ struct Part {
     keys_to_skip: NotedKeys,
 }
 
+/// About the bytes that a set needs for a name besides its text.
+const NOTED_OVERHEAD: usize = 24;
+
 /// Names of keys by slot.
 #[derive(Default)]
 struct NotedKeys {
-    /// Each set with its memory, as it was last measured.
+    /// Each set with an estimate of its memory. To measure that would take the longer the more it has.
     by_slot: HashMap<Slot, (Set, usize)>,
     bytes: usize,
 }
@@ -158,8 +161,8 @@ impl NotedKeys {
         let (set, bytes) = self.by_slot.entry(slot).or_insert_with(|| (Set::packed(), 0));
         let is_new = set.add(key, limits);
         if is_new {
-            self.bytes -= std::mem::replace(bytes, set.memory_bytes());
-            self.bytes += *bytes;
+            *bytes += key.len() + NOTED_OVERHEAD;
+            self.bytes += key.len() + NOTED_OVERHEAD;
         }
         is_new
     }

@@ -283,19 +283,17 @@ impl Session {
         let (mut progress, mut seen, mut since) = (Progress::begin(), Vec::new(), Instant::now());
         loop {
             let start = Instant::now();
-            let (state, loads) = match self.survey() {
+            let state = match self.survey() {
                 Ok(survey) => match advance(self, &survey)? {
-                    // It names only a few nodes, and these may be waiting for others that load.
-                    Some(state) => (state, Vec::from_iter(survey.nodes.iter().filter_map(Node::progress))),
+                    Some(state) => state,
                     None => return Ok(survey),
                 },
-                Err(why) => (why, Vec::new()),
+                Err(why) => why,
             };
             progress.show(|| format!("waiting: {state}"));
             // Attempts that fail again and again in the same ways are no progress.
-            let whole = (state.clone(), loads);
-            if !seen.contains(&whole) {
-                seen.push(whole);
+            if !seen.contains(&state) {
+                seen.push(state);
                 seen.drain(..seen.len().saturating_sub(256));
                 since = Instant::now();
             } else if since.elapsed() > self.patience {

@@ -220,26 +220,21 @@ impl Node {
         }
     }
 
-    /// What it is doing to get its data, with figures that change as long as it makes progress.
-    pub fn progress(&self) -> Option<String> {
+    /// What it is doing if it does not have its data, with figures that change as long as it makes progress.
+    pub fn lack(&self) -> Option<String> {
         let (name, info) = (self.name(), &self.info);
         if info.number("master_sync_in_progress") > 0 {
             Some(format!(
                 "{name} has received {} bytes from its master",
                 info.number("master_sync_read_bytes")
             ))
+        } else if info.number("loading") > 0 {
+            Some(format!("{name} has loaded {} bytes", info.number("loading_loaded_bytes")))
         } else {
-            (info.number("loading") > 0)
-                .then(|| format!("{name} has loaded {} bytes", info.number("loading_loaded_bytes")))
+            let is_behind = self.line.master.is_some() && info.text("master_link_status") != "up";
+            is_behind
+                .then(|| format!("{name} is not connected to its master yet (if that lasts, see its log)"))
         }
-    }
-
-    /// Why it does not have its data.
-    pub fn lack(&self) -> Option<String> {
-        let is_behind = self.line.master.is_some() && self.info.text("master_link_status") != "up";
-        let waits =
-            || format!("{} is not connected to its master yet (if that lasts, see its log)", self.name());
-        self.progress().or_else(|| is_behind.then(waits))
     }
 }
 
