@@ -271,3 +271,15 @@ fn a_backup_has_documents_and_indexes() {
     succeeds(other.port, &["restore", text(&folder)]);
     expect(&mut reader, "FT.SEARCH j * SORTBY n DESC RETURN 1 $", "*[:2, b, *[$, [2]], a, *[$, [1]]]");
 }
+
+#[test]
+fn the_indexes_of_a_backup_with_several_databases_are_restored_into_a_cluster() {
+    let (server, mut client) = whole_server(1, &[]);
+    expect(&mut client, "FT.CREATE i SCHEMA n NUMERIC;SELECT 1;SET a 1", "+OK");
+    let folder = server.folder.join("backup");
+    succeeds(server.port, &["backup", text(&folder)]);
+    // With nine, the mark of the restore is not on the first.
+    let cluster = ringmaster(9, &["--bootstrap", "yes", "--cluster-databases", "2"]);
+    succeeds(cluster.port, &["restore", text(&folder)]);
+    assert_eq!(cluster.connect_when_ok().line("FT._LIST").items().len(), 1);
+}

@@ -242,7 +242,9 @@ fn define(
     // One node defines an index for the whole cluster.
     for command in &backup.summary.indexes {
         let name = command[1].escape_ascii();
-        match targets[0].admin(session)?.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
+        targets[0].select(0);
+        targets[0].flush(session)?;
+        match targets[0].admin.ask(&Vec::from_iter(command.iter().map(Vec::as_slice))) {
             Ok(_) => {}
             Err(why) if why.contains("already exists") => {
                 say!("The search index or alias {name} exists, and stays as it is.")

@@ -281,11 +281,16 @@ impl Session {
         mut advance: impl FnMut(&Session, &Survey) -> Result<Option<String>>,
     ) -> Result<Survey> {
         let (mut progress, mut seen, mut since) = (Progress::begin(), Vec::new(), Instant::now());
+        let mut loaded = node::Loaded::default();
         loop {
             let start = Instant::now();
             let state = match self.survey() {
                 Ok(survey) => match advance(self, &survey)? {
-                    Some(state) => state,
+                    Some(state) => {
+                        // It names only a few nodes, and these may be waiting for others that load.
+                        since = if loaded.has_grown(&survey.nodes) { Instant::now() } else { since };
+                        state
+                    }
                     None => return Ok(survey),
                 },
                 Err(why) => why,

@@ -238,6 +238,24 @@ impl Node {
     }
 }
 
+/// The most that each node has loaded from its files and from its master. One that starts over makes no progress until it gets further.
+#[derive(Default)]
+pub(super) struct Loaded(BTreeMap<(String, &'static str), u64>);
+
+impl Loaded {
+    pub(super) fn has_grown(&mut self, nodes: &[Node]) -> bool {
+        let mut has_grown = false;
+        for node in nodes {
+            for field in ["loading_loaded_bytes", "master_sync_read_bytes"] {
+                let (most, now) =
+                    (self.0.entry((node.line.id.clone(), field)).or_default(), node.info.number(field));
+                has_grown |= now > std::mem::replace(most, now.max(*most));
+            }
+        }
+        has_grown
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -256,6 +274,21 @@ mod tests {
         );
         assert!(a.is_myself && a.has_open_slots && b.is_suspected && b.address.host.is_empty());
         assert_eq!(b.master.as_deref(), Some("a"));
+    }
+
+    #[test]
+    fn a_synchronization_that_starts_over_makes_no_progress() {
+        let node = |bytes: u64| Node {
+            line: Line::parse_all("a 10.0.0.2:7000@17000 master - 0 0 3 connected\n").remove(0),
+            silence: None,
+            info: Info::parse(&format!("master_sync_read_bytes:{bytes}\r\n")),
+            view: Vec::new(),
+            announces_loopback: false,
+            member: Info::default(),
+        };
+        let mut loaded = Loaded::default();
+        let grown = [0, 10, 20, 5, 20, 21].map(|bytes| loaded.has_grown(&[node(bytes)]));
+        assert_eq!(grown, [false, true, true, false, false, true]);
     }
 
     #[test]
