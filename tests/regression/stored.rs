@@ -136,8 +136,9 @@ fn a_directory_can_be_set_after_a_command_that_has_failed_to() {
     let (new, taken) = (server.folder.join("new"), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     fs::create_dir(&new).unwrap();
     let (mut client, set) = (server.connect_when_ok(), format!("CONFIG SET dir {}", new.display()));
-    let refusal = client.line(&format!("{set} port {}", taken.local_addr().unwrap().port()));
+    let refusal = client.line(&format!("{set} loglevel nothing port {}", taken.local_addr().unwrap().port()));
     assert!(refusal.text().contains("Unable to listen"), "{refusal}");
+    assert!(server.log().contains("in use"), "{}", server.log());
     assert_eq!(client.line(&set), Value::ok());
 }
 

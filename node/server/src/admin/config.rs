@@ -186,7 +186,6 @@ fn apply(core: &mut Core, old: &Config, change: Change) -> Result<Config, SetErr
                     Disk.resolve_dir(&config.general.dir).map_err(|e| failed(e.to_string()))?;
                 new_dir::prepare(process, &core.shared.locks, old, &config).map_err(failed)?;
             }
-            "loglevel" | "log-format" | "log-timestamp-format" => process::configure_log(&config),
             _ => {}
         }
     }
@@ -197,7 +196,10 @@ fn apply(core: &mut Core, old: &Config, change: Change) -> Result<Config, SetErr
             SetError::Failed("appendonly".to_owned(), why.to_owned())
         })?;
     }
-    // Last, because a command that fails must leave it as it was.
+    // These come last, because a command that fails must leave them as they were.
+    if changed.iter().any(|name| matches!(*name, "loglevel" | "log-format" | "log-timestamp-format")) {
+        process::configure_log(&config);
+    }
     if changed.contains(&"dir")
         && let Err(error) = std::env::set_current_dir(&config.general.dir)
     {

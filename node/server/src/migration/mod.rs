@@ -26,7 +26,7 @@ mod tests;
 mod wire;
 
 use base::{NodeId, Slot, key_slot};
-use cluster::{Cluster, SlotSet};
+use cluster::SlotSet;
 use commands::table::{CommandRef, Flags};
 use commands::{Args, CommandResult, Error};
 use store::Databases;

@@ -1,6 +1,6 @@
 //! Commands of a cross-core transaction that run on all cores: those on whole databases, and those about the server.
 
-use commands::table::{self, CommandRef, Merge, ServerCommand};
+use commands::table::{self, CommandRef, CrossCore, Merge, ServerCommand};
 use commands::{Args, CommandResult, Origin};
 use resp::Reply;
 
@@ -146,7 +146,7 @@ fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: 
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);
         let part = reply_of_part(core, client, command, &Args::new(words), (context.session, 0));
-        if merge == ReplyMerge::Ok && to_bytes(&part).starts_with(b"-") {
+        if command.cross_core == CrossCore::BySubcommand && to_bytes(&part).starts_with(b"-") {
             // The other parts may rely on this one: DEBUG RELOAD would load files that it has not saved.
             return client.reply_mut().append(&part);
         }
