@@ -61,6 +61,7 @@ fn tracking_can_begin_behind_a_suspended_script_of_a_transaction() {
         &format!("HELLO 3;MULTI;EVAL \"{SLOW}\" 0;CLIENT TRACKING ON;GET a;EXEC"),
         "*[null, +OK",
     );
+    assert_eq!(next(&mut client), ">[invalidate, null]");
     expect(&mut server.client(), "SET a new", "+OK");
     assert_eq!(next(&mut client), ">[invalidate, *[a]]");
 }

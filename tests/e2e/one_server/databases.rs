@@ -122,7 +122,7 @@ fn a_queued_command_is_routed_by_the_keys_of_its_database() {
     expect(&mut source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}"), "+OK");
     expect(&mut source, "MULTI;SELECT 2;GET {b}2;SELECT 0;GET {b}0;EXEC", "*[+OK, two, +OK, zero]");
     // Written here, it would hide what the target has under that name.
-    expect(&mut source, "MULTI;SELECT 2;SET {b}0 other", "-ASK");
+    expect(&mut source, "MULTI;SELECT 2;SET {b}0 other;EXEC", "-ASK");
 }
 
 #[test]
