@@ -365,6 +365,19 @@ fn asking_covers_a_transaction_beyond_a_slow_script() {
     assert_eq!(client.line("EXEC").items()[1], Value::Integer(2));
 }
 
+#[test]
+fn a_blocked_reader_does_not_make_writes_to_other_keys_of_its_slots_hold_their_cores() {
+    let (_server, port) = process();
+    let (mut reader, mut client) = (Client::connect(port), Client::connect(port));
+    reader.send(b"XREAD BLOCK 0 STREAMS a b $ $\r\n");
+    wait_until("it is blocked", || client.info("blocked_clients") == "1");
+    let is_neighbor = |key: &String| base::key_slot(key.as_bytes()) == base::key_slot(b"a");
+    let neighbor = (0..).map(|number| format!("key:{number}")).find(is_neighbor).unwrap();
+    let held = client.info("ringmaster_ingress_requests_held");
+    assert_eq!(client.line(&format!("MSET {neighbor} 1 {{b}}x 1")), Value::ok());
+    assert_eq!(client.info("ringmaster_ingress_requests_held"), held);
+}
+
 /// An EXEC for a core that is busy with a script must be refused, without affecting the script or its reply.
 #[test]
 fn a_transaction_does_not_meddle_with_a_script() {

@@ -16,4 +16,4 @@ mod slot;
 
 pub use node_id::{NODE_ID_LEN, NodeId, ParseNodeIdError};
 pub use random::Random;
-pub use slot::{SLOT_COUNT, Slot, hash_tag, key_slot, untagged_slot};
+pub use slot::{SLOT_COUNT, Slot, hash_tag, key_slot};

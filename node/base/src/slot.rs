@@ -52,13 +52,7 @@ impl fmt::Display for Slot {
 /// The hash slot of `key`: CRC16 (XMODEM) of its hash tag, or of the whole key if it has none, modulo
 /// [`SLOT_COUNT`] (cluster specification, "Hash tags").
 pub fn key_slot(key: &[u8]) -> Slot {
-    untagged_slot(hash_tag(key))
-}
-
-/// The slot that `key` would have if hash tags meant nothing.
-#[inline]
-pub fn untagged_slot(key: &[u8]) -> Slot {
-    Slot(crc(key) & (SLOT_COUNT as u16 - 1))
+    Slot(crc(hash_tag(key)) & (SLOT_COUNT as u16 - 1))
 }
 
 /// Number of bytes that [`crc`] processes per step.

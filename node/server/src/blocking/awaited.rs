@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use base::{Slot, untagged_slot};
+use base::Slot;
 use bytes::Bytes;
 use cluster::SlotSet;
 
-/// Keys, each known by its [`untagged_slot`], so that the set has a fixed size.
+use crate::mesh::gates::filter_bits;
+
+/// Keys, each known by its [`filter_bits`], so that the set has a fixed size.
 #[derive(Default)]
 pub(super) struct KeyFilter {
     counts: BTreeMap<Slot, usize>,
@@ -17,7 +19,7 @@ pub(super) struct KeyFilter {
 impl KeyFilter {
     /// Adds or removes one use of each key.
     pub(super) fn count(&mut self, keys: &[Bytes], change: isize) {
-        for slot in keys.iter().map(|key| untagged_slot(key)) {
+        for slot in keys.iter().flat_map(|key| filter_bits(key)) {
             let has_changed = match count(&mut self.counts, slot, change) {
                 0 => self.set.remove(slot),
                 _ => self.set.insert(slot),
@@ -54,7 +56,7 @@ impl Awaited {
         if self.direct.counts.is_empty() { 0 } else { self.direct.changes + self.sources.changes }
     }
 
-    /// The [`untagged_slot`] of each key.
+    /// The [`filter_bits`] of each key.
     pub fn keys(&self) -> SlotSet {
         if self.direct.counts.is_empty() {
             SlotSet::default()

@@ -12,12 +12,13 @@
 //!   messages still pass: they use no key, and their sender cannot wait.
 
 use std::collections::VecDeque;
+use std::hash::BuildHasher;
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::{Slot, untagged_slot};
+use base::{SLOT_COUNT, Slot};
 use cluster::SlotSet;
 use commands::Args;
 use commands::table::WRITE;
@@ -143,6 +144,13 @@ impl Pieces {
     }
 }
 
+/// The bits that stand for `key` in a Bloom filter, which has the size of a set of slots. Its own slot would not do, because the
+/// keys of a core share so few.
+pub fn filter_bits(key: &[u8]) -> impl Iterator<Item = Slot> + use<> {
+    let hash = foldhash::quality::FixedState::default().hash_one(key);
+    (0..3).filter_map(move |part| Slot::new((hash >> (16 * part)) as u16 % SLOT_COUNT as u16))
+}
+
 /// What a gate shows, and what has passed it.
 #[derive(Default)]
 struct Entry {
@@ -166,7 +174,7 @@ impl Entry {
     }
 
     fn admits(&self, piece: &Piece) -> bool {
-        let is_awaited = |key: &[u8]| self.awaited.contains(untagged_slot(key));
+        let is_awaited = |key: &[u8]| filter_bits(key).all(|bit| self.awaited.contains(bit));
         let writes_awaited = |(header, words): (Header, Words<'_>)| {
             let (command, mut found) = (header.command(), false);
             // It could wake a client, or take what has just woken it.
