@@ -1,6 +1,7 @@
 //! At a start, before any core runs: carries out the plan for the data files. The rules are in `recovery::plan`.
 
 use std::path::PathBuf;
+use std::thread;
 use std::{fs, io};
 
 use base::probe::{self, Mark};
@@ -38,11 +39,20 @@ pub fn recover_files(
     if let Some(log) = directory.imported.as_ref().filter(|log| log.is_corrupt()) {
         cut_log(0, log, &plan.import_cut)?;
     }
-    for (core, (Home { log, .. }, cut)) in directory.homes.iter().zip(&plan.cuts).enumerate() {
-        if folders.len() > 1 || log.is_corrupt() {
-            cut_log(core, log, cut).map_err(|why| format!("Core {core}: {why}"))?;
-        }
-    }
+    let cuts = directory.homes.iter().map(|home| &home.log).zip(&plan.cuts).enumerate();
+    let cuts =
+        cuts.filter(|(_, (log, cut))| !cut.files.is_empty() && (folders.len() > 1 || log.is_corrupt()));
+    // Side by side, because each reads its whole file to find the last checksum.
+    uncounted(|| {
+        thread::scope(|scope| {
+            let work = |(core, (log, cut))| {
+                scope.spawn(move || cut_log(core, log, cut).map_err(|why| format!("Core {core}: {why}")))
+            };
+            Vec::from_iter(cuts.map(work))
+                .into_iter()
+                .try_for_each(|task| task.join().expect("a panic ends the process"))
+        })
+    })?;
     for (core, step) in &plan.steps {
         take_step(step, &directory.homes[*core], plan.sources[*core], &directory.homes[0].files)?;
     }
