@@ -71,7 +71,7 @@ group! {
     /// Reject writes unless this many replicas are within `min-replicas-max-lag`. 0 disables the check.
     min_replicas_to_write: u32 =
         number("min-replicas-to-write", 0, INT_MAX, "0").alias("min-slaves-to-write");
-    /// Maximum lag in seconds of a replica that counts for `min-replicas-to-write`.
+    /// Maximum lag in seconds of a replica that counts for `min-replicas-to-write`. 0 turns that check off, unless replication is synchronous.
     min_replicas_max_lag: u32 =
         number("min-replicas-max-lag", 0, INT_MAX, "10").alias("min-slaves-max-lag");
     /// What the server does when a replicated command fails. With `ignore`, a process that follows a master as a whole

@@ -195,7 +195,7 @@ pub fn section(env: &Env, report: Report) -> (Fields, Vec<String>, Fields) {
     fields.first("slave_read_only", master.map(|_| config.replica_read_only || report.is_complete));
     fields.first("replica_announced", master.map(|_| config.replica_announced));
     fields.sum("connected_slaves", report.replicas.len());
-    let is_required = config.min_replicas_to_write > 0 && config.min_replicas_max_lag > 0;
+    let is_required = super::role::required_replicas(env.config()) > 0;
     fields.min("min_slaves_good_slaves", is_required.then_some(report.good_replicas));
     let lines = report.replicas.iter().map(|replica| {
         let (ip, port, state) = (shown_host(&replica.ip), replica.port, replica.state());

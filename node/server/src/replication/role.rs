@@ -140,12 +140,17 @@ impl Replication {
             }
             None if follows_source => (true, self.process.is_link_up()),
             None => {
-                let (wanted, lag_s) = (config.min_replicas_to_write, config.min_replicas_max_lag);
-                return (writes && wanted > 0 && lag_s > 0 && self.good_replicas() < wanted)
-                    .then_some(NO_REPLICAS);
+                let is_short = || self.good_replicas() < required_replicas(env.config());
+                return (writes && config.min_replicas_to_write > 0 && is_short()).then_some(NO_REPLICAS);
             }
         };
         let is_stale = !is_up && !config.replica_serve_stale_data && flags & table::STALE == 0;
         if writes && is_read_only { Some(READ_ONLY) } else { is_stale.then_some(MASTER_DOWN) }
     }
+}
+
+/// The value of `min-replicas-to-write`, unless a `min-replicas-max-lag` of 0 turns it off. The in-sync set knows no lag.
+pub(super) fn required_replicas(config: &config::Config) -> u32 {
+    let is_on = config.replication.min_replicas_max_lag > 0 || config.ringmaster.synchronous_replication;
+    if is_on { config.replication.min_replicas_to_write } else { 0 }
 }

@@ -232,3 +232,14 @@ fn the_connection_of_a_former_master_does_not_touch_the_stream_of_the_new_one() 
     assert_eq!(core.data.keys().len(), 2);
     assert_eq!(core.replication.offset(), encode(&["MULTI", "SET a 1", "SET b 1", "EXEC"]).len() as u64);
 }
+
+#[test]
+fn a_lag_of_zero_turns_the_minimum_of_replicas_off_unless_they_are_synchronous() {
+    for is_synchronous in [false, true] {
+        let core = Core::for_test_with(|config| {
+            (config.replication.min_replicas_to_write, config.replication.min_replicas_max_lag) = (1, 0);
+            config.ringmaster.synchronous_replication = is_synchronous;
+        });
+        assert_eq!(core.replication.role_forbids(&core.env, WRITE, false).is_some(), is_synchronous);
+    }
+}
