@@ -89,6 +89,15 @@ fn info_tells_of_a_synchronization_and_counts_each_command_of_the_master_once() 
 }
 
 #[test]
+fn it_is_safe_to_shut_down_a_replica_of_the_process() {
+    let (master, replica) = (Server::start(1, &[]), Server::start(2, &[]));
+    let mut client = replica.client();
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
+    client.send(b"SHUTDOWN NOSAVE SAFE\r\n");
+    assert_eq!(client.read(), None);
+}
+
+#[test]
 fn a_paused_replica_still_answers_its_master() {
     let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
     let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));

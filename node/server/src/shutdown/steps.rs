@@ -163,7 +163,10 @@ pub fn saves_at_end(core: &Core, plan: Plan) -> bool {
 /// Logs the replicas that lag behind. Returns false if SAFE forbids this core to exit.
 pub fn may_exit(core: &Core, plan: Plan) -> bool {
     core.replication.log_lagging_replicas(core.env.steady_ms());
-    let is_needed = plan.has(flag::SAFE) && core.cluster.myself().is_voter() && core.group.role().serves();
+    // The cores of a replica of the process keep their slots.
+    let is_master =
+        core.group.role().serves() && (core.env.config().is_replicated() || !core.data.is_imported());
+    let is_needed = plan.has(flag::SAFE) && core.cluster.myself().is_voter() && is_master;
     if is_needed {
         warning!("This master still has slots, so it is not SAFE to exit.");
     }
