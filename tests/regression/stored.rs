@@ -155,3 +155,26 @@ fn an_aof_that_is_turned_on_with_a_new_directory_leaves_nothing_in_the_old_one()
     server.restart(&["--dir", &new.display().to_string(), "--appendonly", "yes"]).unwrap();
     assert_eq!(Client::connect_when_ok(server.port + 1).line("GET a").text(), "2");
 }
+
+#[test]
+fn the_save_of_a_sibling_has_what_debug_commands_have_left() {
+    for lines in [&["DEBUG POPULATE 1"][..], &["SET b 1", "DEBUG RELOAD NOSAVE NOFLUSH"]] {
+        let mut server = ringmaster(2, &["--bootstrap", "yes", "--enable-debug-command", "yes"]);
+        server.connect_when_ok().lines(["SAVE"].iter().chain(lines).map(|line| line.to_string()));
+        assert_eq!(Client::connect_when_ok(server.port + 1).line("SAVE"), Value::ok());
+        assert_eq!(restart(&mut server).line("DBSIZE"), Value::Integer(1), "{lines:?}");
+    }
+}
+
+#[test]
+fn a_document_migrates_that_is_larger_than_any_request_may_be() {
+    let limits = ["--appendonly", "yes", "--proto-max-bulk-len", "1mb", "--client-query-buffer-limit", "1mb"];
+    let (server, mut client) = written_after_a_save(&limits);
+    client.line("JSON.SET {b}document $ []");
+    let element = format!("\"{}\"", "x".repeat(100_000));
+    (0..30).for_each(|_| drop(client.call(&["JSON.ARRAPPEND", "{b}document", "$", &element])));
+    let migrate = format!("CLUSTER MIGRATESLOTS SLOTSRANGE 3300 3300 NODE {}", server.node_ids(2)[1]);
+    assert_eq!(server.connect_when_ok().line(&migrate), Value::ok());
+    let mut target = Client::connect(server.port + 1);
+    wait_until("it has moved", || target.line("JSON.ARRLEN {b}document") == Value::Integer(30));
+}

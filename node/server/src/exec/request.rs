@@ -306,7 +306,13 @@ fn resolve_request(args: &Args<'_>, before: Option<(&[u8], ResolvedRequest)>) ->
 }
 
 fn request_limits(env: &Env, client: &Client) -> Limits {
-    Limits { bulk_max: env.config().limits.proto_max_bulk_len as i64, authenticated: client.is_logged_in() }
+    let bulk_max = at_least_for_import(client, env.config().limits.proto_max_bulk_len) as i64;
+    Limits { bulk_max, authenticated: client.is_logged_in() }
+}
+
+/// A JSON document that migrates is one argument, and may have grown beyond a `limit` for requests.
+fn at_least_for_import(client: &Client, limit: usize) -> usize {
+    if client.is_importing() { limit.max(1 << 30) } else { limit }
 }
 
 fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: ProtocolError) {
@@ -318,7 +324,8 @@ fn protocol_error(telemetry: &mut Telemetry, client: &mut Client, error: Protoco
 /// Closes a client whose requests that have not run exceed `client-query-buffer-limit`.
 pub(super) fn check_query_buffer(env: &Env, telemetry: &mut Telemetry, client: &mut Client) {
     let queued = client.transaction().map_or(0, Transaction::argument_bytes);
-    if !client.is_closed() && client.input_len() + queued > env.config().limits.client_query_buffer_limit {
+    let limit = at_least_for_import(client, env.config().limits.client_query_buffer_limit);
+    if !client.is_closed() && client.input_len() + queued > limit {
         runtime::log::warning!("Closing client that reached max query buffer length: {}", client.peer());
         telemetry.count_query_buffer_disconnection();
         client.shut();

@@ -35,12 +35,13 @@ impl Data {
         });
     }
 
-    /// Sets `key` in the selected database unless it exists (DEBUG POPULATE). Only WATCH learns of it.
+    /// Sets `key` in the selected database unless it exists (DEBUG POPULATE). Only WATCH and the next save learn of it.
     pub fn populate(&mut self, env: &Env, watch: &mut Watch, key: &[u8], value: &[u8]) {
         let mut db = self.db(env.now_ms());
         if !db.exists(key) {
             db.set(key, Value::Bytes(value), Expire::Clear);
             watch.written(self.keys.selected(), key);
+            self.add_dirty(1);
         }
     }
 

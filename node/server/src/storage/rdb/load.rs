@@ -165,7 +165,11 @@ fn load_blocking(core: &mut Core, present: ExistingKeys) -> Result<(), String> {
     }
     core.data.before_reload();
     reading.install(core, present)?;
-    core.data.clear_dirty();
-    core.saves.note_reload();
+    // Keys that it has kept may be in no file.
+    if present == ExistingKeys::Replaced {
+        core.data.clear_dirty()
+    } else {
+        core.data.add_dirty(1)
+    }
     Ok(())
 }

@@ -164,7 +164,7 @@ impl Saves {
         self.results.count += 1;
     }
 
-    /// Notes that the keys were loaded again, and may differ from the last save although no change is counted.
+    /// Notes that the AOF was loaded again, so that the keys may differ from the last save although no change is counted.
     pub(in crate::storage) fn note_reload(&mut self) {
         self.saved_stamp = 0;
     }
