@@ -68,7 +68,7 @@ group! {
     repl_backlog_size: u64 = memory("repl-backlog-size", 1, LONG_MAX, "10mb");
     /// Seconds without replicas after which a master frees the backlog. 0 keeps it forever.
     repl_backlog_ttl: u64 = number("repl-backlog-ttl", 0, LONG_MAX, "3600");
-    /// Reject writes unless this many replicas are within `min-replicas-max-lag`. 0 disables the check.
+    /// Reject writes unless this many replicas are within `min-replicas-max-lag`, or in the in-sync set if they are synchronous. 0 disables the check.
     min_replicas_to_write: u32 =
         number("min-replicas-to-write", 0, INT_MAX, "0").alias("min-slaves-to-write");
     /// Maximum lag in seconds of a replica that counts for `min-replicas-to-write`. 0 turns that check off, unless replication is synchronous.
