@@ -25,7 +25,7 @@ const NOT_SIMULATED: &[&str] = &[
     "fclose feof ferror fopen fputc fputs fread freopen getc ungetc stdin stdout stderr mkstemp remove system",
     "localtime mktime strftime setlocale rand srand sleep",
     // Only direct I/O calls them, and the simulated server has `storage-io buffered`.
-    "fstatfs ftruncate getrlimit64 log1p mlock pthread_join pthread_kill pthread_mutexattr_* statfs64 timerfd_*",
+    "fstatfs ftruncate getrlimit64 log1p mlock pthread_kill pthread_mutexattr_* statfs64 timerfd_*",
     // The simulator starts its own processes with them.
     "fork waitpid waitid execvp posix_spawn* pidfd_* pipe2 socketpair recvmsg readv ioctl dup2 chroot",
     "setgid setgroups setpgid setsid setuid sched_getcpu sched_setscheduler",

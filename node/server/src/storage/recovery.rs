@@ -1,6 +1,7 @@
 //! At a start, before any core runs: carries out the plan for the data files. The rules are in `recovery::plan`.
 
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::thread;
 use std::{fs, io};
 
@@ -43,16 +44,18 @@ pub fn recover_files(
     let cuts =
         cuts.filter(|(_, (log, cut))| !cut.files.is_empty() && (folders.len() > 1 || log.is_corrupt()));
     // Side by side, because each reads its whole file to find the last checksum.
+    let failure = OnceLock::new();
     uncounted(|| {
         thread::scope(|scope| {
-            let work = |(core, (log, cut))| {
-                scope.spawn(move || cut_log(core, log, cut).map_err(|why| format!("Core {core}: {why}")))
-            };
-            Vec::from_iter(cuts.map(work))
-                .into_iter()
-                .try_for_each(|task| task.join().expect("a panic ends the process"))
+            for (core, (log, cut)) in cuts {
+                let failure = &failure;
+                scope.spawn(move || {
+                    cut_log(core, log, cut).map_err(|why| failure.set(format!("Core {core}: {why}")))
+                });
+            }
         })
-    })?;
+    });
+    failure.into_inner().map_or(Ok(()), Err)?;
     for (core, step) in &plan.steps {
         take_step(step, &directory.homes[*core], plan.sources[*core], &directory.homes[0].files)?;
     }

@@ -79,6 +79,11 @@ simulate! {
         Ok(0)
     }
 
+    // It would wait with the baton, for a real thread that never ends.
+    fn pthread_join(_thread: pthread_t, _result: *mut *mut c_void) -> c_int {
+        panic!("pthread_join is not simulated: let the threads end with their scope")
+    }
+
     fn pthread_setname_np(_thread: pthread_t, name: *const c_char) -> c_int {
         with(|k| k.thread().name = text(name));
         Ok(0)
