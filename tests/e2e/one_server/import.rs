@@ -118,6 +118,25 @@ fn a_paused_replica_still_answers_its_master() {
 }
 
 #[test]
+fn a_paused_replica_keeps_the_last_writes_of_a_master_that_has_ended() {
+    let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
+    let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));
+    let mut client = server.client();
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
+    expect(&mut writer, "SET a 1;WAIT 1 0", ":1");
+    expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
+    // The second write stays in the socket.
+    expect(&mut writer, "SET a 2;WAIT 1 100;SET b 2;WAIT 1 100", ":0");
+    drop(source);
+    // Time for two acknowledgements, of which the second fails.
+    let silence = |client: &mut Client| client.info("master_last_io_seconds_ago").parse::<i32>().unwrap();
+    wait_until("they were due", || !(0..4).contains(&silence(&mut client)));
+    expect(&mut client, "CLIENT UNPAUSE", "+OK");
+    wait_until("it has noticed", || client.info("master_link_status") == "down");
+    expect(&mut client, "MGET a b", "*[2, 2]");
+}
+
+#[test]
 fn a_snapshot_that_cannot_be_used_is_freed_in_the_background() {
     let (source, _) = source("VALKEY_SERVER", &[]);
     let server = Server::start(2, &["--databases", "2"]);

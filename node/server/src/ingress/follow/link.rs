@@ -136,7 +136,7 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
             let change = change_keys(task, run, |shared| shared.relay(bytes, db));
             let Some(outcome) = executor::with_timeout(INTERVAL, change).await else {
                 // During a pause or a slow script, the master must not take this replica for lost.
-                acknowledge(core, &mut connection, &mut acks, false).await?;
+                acknowledge(core, &mut connection, &mut acks, false).await;
                 continue;
             };
             if let Some(why) = failure {
@@ -154,25 +154,24 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
         task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
-            acknowledge(core, &mut connection, &mut acks, is_asked).await?;
+            acknowledge(core, &mut connection, &mut acks, is_asked).await;
         }
-        connection.read_within(acks.time_to_next()).await.transpose()?;
+        if connection.read_within(acks.time_to_next()).await.transpose()?.is_none() {
+            acks.failure.take().map_or(Ok(()), Err)?;
+        }
     }
 }
 
-async fn acknowledge(
-    core: &RefCell<Core>,
-    connection: &mut Connection<'_>,
-    acks: &mut Acks,
-    is_asked: bool,
-) -> Result<(), Ended> {
+async fn acknowledge(core: &RefCell<Core>, connection: &mut Connection<'_>, acks: &mut Acks, is_asked: bool) {
     if confirms(&core.borrow()) {
         let mut is_first = true;
         poll_fn(|context| core.borrow_mut().replication.poll_stored(std::mem::take(&mut is_first), context))
             .await;
     }
-    let Some(ack) = acks.next(&mut core.borrow_mut(), is_asked) else { return Ok(()) };
-    connection.write(&ack).await
+    let Some(ack) = acks.next(&mut core.borrow_mut(), is_asked) else { return };
+    if acks.failure.is_none() {
+        acks.failure = connection.write(&ack).await.err();
+    }
 }
 
 /// Applies `propagation-error-behavior` to a command of the master that has failed.
@@ -231,6 +230,8 @@ struct Acks {
     synced: Option<u64>,
     /// A later offset, with the position that the AOF of each core had there.
     awaited: Option<(u64, Vec<u64>)>,
+    /// Why one could not be sent. The link ends only when all that has arrived is applied, since the master may be gone for good.
+    failure: Option<Ended>,
 }
 
 impl Acks {
