@@ -124,6 +124,14 @@ fn a_reload_in_a_transaction_loads_nothing_if_its_save_fails() {
 }
 
 #[test]
+fn debug_object_in_a_transaction_finds_the_keys_of_all_cores() {
+    let (_server, mut client) = written_after_a_save(&[]);
+    client.lines(["MULTI", "DEBUG OBJECT a", "DEBUG OBJECT b"].map(String::from));
+    let reply = client.line("EXEC");
+    assert!(reply.items().iter().all(|it| it.text().starts_with("Value at")), "{reply}");
+}
+
+#[test]
 fn a_save_after_a_reload_of_the_aof_has_all_keys() {
     let (_server, mut client) = written_after_a_save(&["--appendonly", "yes"]);
     client.lines(["DEBUG LOADAOF", "MULTI", "DEBUG RELOAD", "EXEC"].map(String::from));

@@ -146,7 +146,8 @@ fn run_parts(core: &mut Core, client: &mut Client, request: Request<'_>, merge: 
         // This part may concern the client itself, as CLIENT KILL does.
         cores.retain(|core| *core != own);
         let part = reply_of_part(core, client, command, &Args::new(words), (context.session, 0));
-        if command.cross_core == CrossCore::BySubcommand && to_bytes(&part).starts_with(b"-") {
+        let has_failed = merge != ReplyMerge::FirstSuccess && to_bytes(&part).starts_with(b"-");
+        if has_failed && command.cross_core == CrossCore::BySubcommand {
             // The other parts may rely on this one: DEBUG RELOAD would load files that it has not saved.
             return client.reply_mut().append(&part);
         }
