@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::TcpListener;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use socket2::{Domain, Socket, Type};
 
 use crate::answers;
 use crate::skip::{say_not_run, skip};
@@ -51,11 +53,19 @@ pub fn free_ports(count: u16) -> u16 {
     loop {
         // The bus ports stay below those that the kernel gives to clients, which could take one during a restart.
         let first = 12_000 + NEXT.fetch_add(count, Ordering::Relaxed).wrapping_add(start) % 9_900;
-        let free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (first..first + count).all(|port| free(port) && free(port + 10_000)) {
+        if (first..first + count).all(|port| is_free(port) && is_free(port + 10_000)) {
             return first;
         }
     }
+}
+
+/// The probe does not listen: a child that another test is starting has a copy of it for a moment, which would keep the port.
+fn is_free(port: u16) -> bool {
+    let probe = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+    probe
+        .set_reuse_address(true)
+        .and_then(|()| probe.bind(&SocketAddr::from(([127, 0, 0, 1], port)).into()))
+        .is_ok()
 }
 
 /// The path of one of the project's binaries. It must be newer than its sources.

@@ -1,10 +1,11 @@
 //! `backup`, `restore` and `export`.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use kit::{
     Client, Contents, Process, Value, copy_folder, free_ports, ringmaster, standalone_peer, wait_until,
@@ -213,13 +214,15 @@ fn all_databases_are_restored_or_the_restore_is_refused() {
 /// Asks as a backup and `redis-cli --rdb` do. Returns the connection, at the first byte of the snapshot, and the mark of its end.
 fn ask_for_snapshot(port: u16) -> (BufReader<TcpStream>, String) {
     let mut reader = BufReader::new(TcpStream::connect(("127.0.0.1", port)).expect("it listens"));
+    reader.get_ref().set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
     let mut line = String::new();
     for (request, reply) in [("REPLCONF capa eof rdb-only 1\r\n", "+OK"), ("SYNC\r\n", "$EOF:")] {
         reader.get_mut().write_all(request.as_bytes()).expect("it is open");
-        while !line.starts_with(reply) {
+        wait_until(reply, || {
             line.clear();
             assert!(reader.read_line(&mut line).is_ok_and(|len| len > 0), "no {reply}");
-        }
+            line.starts_with(reply)
+        });
     }
     (reader, line["$EOF:".len()..].trim_end().to_owned())
 }
@@ -237,7 +240,7 @@ fn a_snapshot_for_a_client_is_whole_or_cancelled_if_a_slot_leaves_meanwhile() {
     wait_until("the slot has left", || slots(server.port) == 8191);
     let mut snapshot = Vec::new();
     // A reset is as good as an end.
-    let _ = reader.read_to_end(&mut snapshot);
+    assert!(!reader.read_to_end(&mut snapshot).is_err_and(|error| error.kind() == ErrorKind::WouldBlock));
     assert!(
         !snapshot.ends_with(end_mark.as_bytes()) || snapshot.len() > 40_000_000,
         "it seems whole, with {} bytes",

@@ -162,19 +162,21 @@ impl Keys {
 
 /// Runs a command and follows redirections like a cluster client.
 fn call(port: u16, words: &[&str]) -> Value {
-    let (mut at, mut asking) = (port, false);
-    loop {
+    let (mut at, mut asking, mut reply) = (port, false, Value::Null);
+    wait_until(&format!("a node serves {:.60}", words.join(" ")), || {
         let mut client = Client::connect(at);
         if asking {
             client.line("ASKING");
         }
-        let reply = client.call(words);
-        let text = if let Value::Error(text) = &reply { text.as_str() } else { return reply };
+        reply = client.call(words);
+        let Value::Error(text) = &reply else { return true };
         asking = text.starts_with("ASK ");
         if asking || text.starts_with("MOVED ") {
             at = text.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).expect("an address");
         } else {
             assert!(text.starts_with("TRYAGAIN") || text.starts_with("CLUSTERDOWN"), "{text}");
         }
-    }
+        false
+    });
+    reply
 }
