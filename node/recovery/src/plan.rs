@@ -27,6 +27,8 @@ use crate::{Directory, Home, Log, Operation, Role};
 /// What to do, in the order of the fields. After an interruption at any point, the next plan has the rest.
 #[derive(Debug, Default)]
 pub struct Plan {
+    /// RDB files that get a second name, because the AOFs are about to lose data of theirs.
+    pub kept_dumps: Vec<PathBuf>,
     /// For each core, what is cut off its AOF.
     pub cuts: Vec<Cut>,
     /// The same for the AOF that is imported.
@@ -157,7 +159,8 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let is_repair = (!is_strict || homes.iter().any(|home| home.log.is_corrupt()))
         && plan.cuts.iter().any(|cut| !cut.files.is_empty());
     for (core, home) in homes.iter().enumerate() {
-        let is_replaceable = home.is_dump_replaceable && !is_repair && dumps[core] == home.dump.as_ref();
+        let is_replaceable = home.is_dump_replaceable && dumps[core] == home.dump.as_ref();
+        plan.kept_dumps.extend((is_repair && is_replaceable).then(|| home.files.dump.clone()));
         plan.add(core, appendonly && dumps[core].is_some() && !is_replaceable, Step::KeepDump);
         if !drops_aofs || home.aof().is_none() {
             plan.keep_unread_aof(core, home, appendonly);

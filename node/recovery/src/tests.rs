@@ -38,7 +38,7 @@ const TABLE: &str = "
     aof           | run=1 dump=0                   | KeepDump Aof
     aof           | run=1 dump=1 replaceable       | Aof
     aof           | run=1 torn dump=1 replaceable  | cut=1 Aof
-    aof corrupt   | run=1 bad dump=1 replaceable   | cut=1 KeepDump Aof
+    aof corrupt   | run=1 bad dump=1 replaceable   | kept cut=1 Aof
     aof           | base unlisted                  | SetPartsAside Aof
     aof           | parts dump=1                   | KeepDump SetPartsAside Dump
                   | run=1                          | Warn KeepAof Nothing
@@ -173,7 +173,8 @@ fn outcome(settings: &str, homes: &[&str]) -> Result<String, String> {
         let cuts =
             plan.cuts.get(core).into_iter().flat_map(|cut| &cut.files).map(|it| format!("cut={} ", it.1));
         let steps = plan.steps.iter().filter(|step| step.0 == core).map(name);
-        format!("{}{source:?}", String::from_iter(cuts.chain(steps)))
+        let kept = if plan.kept_dumps.contains(&directory.homes[core].files.dump) { "kept " } else { "" };
+        format!("{kept}{}{source:?}", String::from_iter(cuts.chain(steps)))
     });
     Ok(Vec::from_iter(cores).join(", "))
 }

@@ -407,6 +407,40 @@ fn damage_is_named_with_its_offset_and_the_advice_gives_a_whole_state() {
     assert!(fs::read_to_string(&pair.files(1, ".kept-")[0]).unwrap().contains("damaged"));
 }
 
+/// Two cores with a snapshot of `a` and `b`. The AOF of core 1 is damaged before these, at a place that core 0 knows to be synced.
+fn damaged_before_a_save() -> Pair {
+    let mut pair = Pair::with_aof("always");
+    pair.ask("MSET a 1 b 1");
+    // Writes to the cores' own ports do not depend on each other.
+    pair.core(1).line("SET a damaged");
+    pair.core(0).lines(["SET b 2", "SAVE"].map(String::from));
+    assert!(pair.process.end());
+    fs::write(pair.log_path(1), pair.log(1).replace("$7\r\ndamaged", "?7\r\ndamaged")).unwrap();
+    pair
+}
+
+#[test]
+fn a_start_that_has_cut_off_damage_can_fail_and_be_repeated() {
+    let mut pair = damaged_before_a_save();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = taken.local_addr().unwrap().port().to_string();
+    let log = pair.process.restart(&["--aof-load-corrupt-tail-max-size", "9999", "--metrics-port", &port]);
+    assert_names(&log.unwrap_err(), &["Truncating", "in use"]);
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET a b"), "*[1, 2]");
+    assert_eq!([0, 1].map(|core| pair.files(core, "dump.rdb.kept-").len()), [1, 1]);
+}
+
+#[test]
+fn a_repair_keeps_the_snapshots_that_have_what_it_cuts_off() {
+    let pair = damaged_before_a_save();
+    let saved = [0, 1].map(|core| fs::read(pair.path(core, "dump.rdb")).unwrap());
+    pair.ctl(&["repair", "--yes"]).unwrap();
+    let kept =
+        [0, 1].map(|core| pair.files(core, "dump.rdb.kept-").first().and_then(|path| fs::read(path).ok()));
+    assert!(kept == saved.map(Some));
+}
+
 #[test]
 fn redis_and_valkey_load_the_aof_of_a_core() {
     load_in_peers("yes");

@@ -6,9 +6,8 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use aof::Anchor;
 use config::{Config, MismatchedFiles};
-use recovery::{Cut, Directory, Home, Log, Refusal, Role, Source, Step, entries, name_of, plan};
+use recovery::{Directory, Home, Log, NewRun, Plan, Refusal, Role, Source, Step, entries, name_of, plan};
 
 use super::mend::Change;
 use super::{Findings, beginning, homes, is_snapshot, is_state, lock, manifest_in, new_state};
@@ -140,11 +139,11 @@ impl Findings {
         }
         let logs = Vec::from_iter(directory.homes.iter().map(|home| &home.log));
         self.losses.extend(missing_core(dir, &directory).filter(|_| folders != [dir]));
-        self.add_cuts(&logs, repair.map(|repair| repair.cuts), to)
+        self.add_cuts(&logs, repair, to)
     }
 
     /// Adds the files that a start renames, and the losses that do not keep it from starting empty.
-    fn add_steps(&mut self, directory: &Directory, plan: &recovery::Plan) -> Result<()> {
+    fn add_steps(&mut self, directory: &Directory, plan: &Plan) -> Result<()> {
         for (core, step) in &plan.steps {
             let home = &directory.homes[*core];
             let folder = &home.files.aof_folder;
@@ -184,7 +183,7 @@ impl Findings {
         let config = for_repair(Config::default());
         let mut log = Log::read_alone(&config, manifest, to);
         self.add_log(&mut log, to)?;
-        self.add_cuts(&[&log], log.cut(&config).map(|cut| vec![cut]), to)
+        self.add_cuts(&[&log], log.cut(&config).map(|cut| Plan { cuts: vec![cut], ..Plan::default() }), to)
     }
 
     fn add_log(&mut self, log: &mut Log, to: Option<u64>) -> Result<()> {
@@ -207,10 +206,11 @@ impl Findings {
     fn add_cuts(
         &mut self,
         logs: &[&Log],
-        cuts: std::result::Result<Vec<Cut>, Refusal>,
+        plan: std::result::Result<Plan, Refusal>,
         to: Option<u64>,
     ) -> Result<()> {
-        let cuts = cuts.map_err(|why| self.losses.push(why.summary)).unwrap_or_default();
+        let Plan { kept_dumps, cuts, .. } =
+            plan.map_err(|why| self.losses.push(why.summary)).unwrap_or_default();
         if to.is_some() && self.losses.is_empty() && !logs.iter().any(|log| log.has_timestamps) {
             return Err(
                 "There is no AOF with timestamps. They are written with 'aof-timestamp-enabled yes'."
@@ -221,29 +221,19 @@ impl Findings {
         if cuts.is_empty() || self.faults.is_empty() && !logs.iter().any(|log| log.has_later_commands) {
             return Ok(());
         }
-        for Cut { files, .. } in cuts.into_iter().filter(|cut| !cut.files.is_empty()) {
-            if logs.len() == 1 && logs[0].anchor.is_some() {
+        self.changes.extend(kept_dumps.into_iter().map(|path| Change::Keep { path }));
+        let mut repairs = Vec::from_iter(logs.iter().zip(cuts).zip(NewRun::of(logs)));
+        repairs.sort_by_key(|((log, _), _)| log.is_corrupt());
+        for ((log, cut), run) in repairs {
+            if logs.len() == 1 && log.anchor.is_some() && !cut.files.is_empty() {
                 self.losses.push(
                     "This is the AOF of one of several cores. Name the data directory with all of them."
                         .to_owned(),
                 );
             }
-            self.changes.push(Change::Keep { path: files[0].0.clone() });
-            self.changes.extend(files.into_iter().map(|(path, length, size)| Change::Cut {
-                path,
-                length,
-                size,
-            }));
-        }
-        // The marks that stay may tell of commands that are gone. A start does not look at those of a run that has ended.
-        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64;
-        let run = logs.iter().flat_map(|log| &log.anchor).map(|anchor| anchor.run + 1).fold(now, u64::max);
-        let shared = logs.iter().filter(|_| logs.len() > 1);
-        for (anchor, (path, _)) in shared.filter_map(|log| log.anchor.clone().zip(log.files.last())) {
-            // Cores may have been removed since the run to which the logs go back.
-            let cores = anchor.cores.min(logs.len() as u16);
-            let anchor = Anchor { run, cores, position: 0, transaction: 0, boot: 0, ..anchor };
-            self.changes.push(Change::BeginRun { path: path.clone(), anchor });
+            self.changes.extend(cut.files.first().map(|(path, ..)| Change::Keep { path: path.clone() }));
+            let cuts = cut.files.into_iter().map(|(path, length, size)| Change::Cut { path, length, size });
+            self.changes.extend(cuts.chain(run.map(Change::BeginRun)));
         }
         Ok(())
     }

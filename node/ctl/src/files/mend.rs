@@ -6,10 +6,10 @@ use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
-use aof::Anchor;
 use config::durable;
 use rdb::file::SAVED_SLOTS;
 use rdb::format::Family;
+use recovery::NewRun;
 
 use super::{beginning, manifest_in};
 use crate::Result;
@@ -24,7 +24,7 @@ pub enum Change {
     /// Keeps the keys of an RDB file that come before its damage.
     Salvage { path: PathBuf, keys: u64, announced: u64 },
     /// Appends an annotation.
-    BeginRun { path: PathBuf, anchor: Anchor },
+    BeginRun(NewRun),
 }
 
 impl Change {
@@ -39,7 +39,7 @@ impl Change {
                 counted(*keys, "key"),
                 path.display()
             )),
-            Change::Keep { .. } | Change::BeginRun { .. } => None,
+            Change::Keep { .. } | Change::BeginRun(_) => None,
         }
     }
 
@@ -56,13 +56,7 @@ impl Change {
                     .map_err(failed(path))
             }),
             Change::Salvage { path, .. } => replace(path, |new| salvage(path, new)),
-            Change::BeginRun { path, anchor } => {
-                let mut line = Vec::new();
-                anchor.write(&mut line);
-                let file = File::options().append(true).open(path);
-                file.and_then(|mut file| file.write_all(&line).and_then(|()| file.sync_all()))
-                    .map_err(failed(path))
-            }
+            Change::BeginRun(run) => run.begin().map_err(failed(&run.path)),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::{fs, io};
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use config::{Config, MismatchedFiles, durable, reason};
-use recovery::{Cut, DataFiles, Directory, Home, Log, Plan, Refusal, Source, Step};
+use recovery::{Cut, DataFiles, Directory, Home, Log, NewRun, Plan, Refusal, Source, Step};
 use runtime::allocator::uncounted;
 use runtime::log::{notice, warning};
 
@@ -36,26 +36,14 @@ pub fn recover_files(
     let mut directory = uncounted(|| Directory::read(config, folders, states, None))?;
     directory.homes[staying..].iter_mut().for_each(|home| home.is_leaving = true);
     let plan = recovery::plan(&directory, config).map_err(refuse)?;
+    for dump in &plan.kept_dumps {
+        warning!("{} may have data that is cut off the AOF. It is kept as {}", dump.display(), keep(dump)?);
+    }
     // Where no sibling depends on it, a torn end is left to the loader, which reports it as Redis does.
     if let Some(log) = directory.imported.as_ref().filter(|log| log.is_corrupt()) {
         cut_log(0, log, &plan.import_cut)?;
     }
-    let cuts = directory.homes.iter().map(|home| &home.log).zip(&plan.cuts).enumerate();
-    let cuts =
-        cuts.filter(|(_, (log, cut))| !cut.files.is_empty() && (folders.len() > 1 || log.is_corrupt()));
-    // Side by side, because each reads its whole file to find the last checksum.
-    let failure = OnceLock::new();
-    uncounted(|| {
-        thread::scope(|scope| {
-            for (core, (log, cut)) in cuts {
-                let failure = &failure;
-                scope.spawn(move || {
-                    cut_log(core, log, cut).map_err(|why| failure.set(format!("Core {core}: {why}")))
-                });
-            }
-        })
-    });
-    failure.into_inner().map_or(Ok(()), Err)?;
+    uncounted(|| cut_logs(config, &directory.homes, &plan.cuts))?;
     for (core, step) in &plan.steps {
         take_step(step, &directory.homes[*core], plan.sources[*core], &directory.homes[0].files)?;
     }
@@ -67,6 +55,30 @@ pub fn recover_files(
 pub(super) fn refuse(refusal: Refusal) -> String {
     refusal.details.iter().for_each(|line| warning!("{line}"));
     refusal.message
+}
+
+/// Works side by side, because each cut reads its whole file to find the last checksum.
+fn cut_logs(config: &Config, homes: &[Home], cuts: &[Cut]) -> Result<(), String> {
+    let logs = Vec::from_iter(homes.iter().map(|home| &home.log));
+    let is_repair = logs.iter().any(|log| log.is_corrupt())
+        && config.ringmaster.load_mismatched_files != MismatchedFiles::AsIs;
+    let (runs, failure) = (NewRun::of(&logs), OnceLock::new());
+    let mend = |core: usize| {
+        let run = runs[core].as_ref().filter(|_| is_repair);
+        let begin = |run: &NewRun| run.begin().map_err(|e| format!("{}: {}", run.path.display(), reason(&e)));
+        let outcome = cut_log(core, logs[core], &cuts[core]).and_then(|()| run.map_or(Ok(()), begin));
+        outcome.map_err(|why| failure.set(format!("Core {core}: {why}")))
+    };
+    let has_work = |core: &usize| is_repair || !cuts[*core].files.is_empty();
+    for is_damaged in [false, true].into_iter().filter(|is_damaged| *is_damaged || logs.len() > 1) {
+        thread::scope(|scope| {
+            let cores =
+                (0..cuts.len()).filter(has_work).filter(|core| logs[*core].is_corrupt() == is_damaged);
+            cores.for_each(|core| drop(scope.spawn(move || mend(core))));
+        });
+        failure.get().cloned().map_or(Ok(()), Err)?;
+    }
+    Ok(())
 }
 
 fn cut_log(core: usize, log: &Log, cut: &Cut) -> Result<(), String> {
