@@ -92,9 +92,22 @@ impl<'a> Reader<'_, 'a> {
                 let results = self.apply(*function, values)?;
                 self.escape(results)?;
             }
+            (Value::Xpcall, [function, handler]) => {
+                self.call_back(*function, &[]).and(self.call_back(*handler, &[UNKNOWN]))?
+            }
+            (Value::Sort, [table, order]) => {
+                self.escape(*table).and(self.call_back(*order, &[UNKNOWN, UNKNOWN]))?
+            }
             _ => _ = self.escape(function).and(self.escape_all(values))?,
         }
         Some(UNKNOWNS)
+    }
+
+    /// A standard function calls `function` any number of times, but does not keep it for a later call of the library.
+    fn call_back(&mut self, function: Value<'a>, values: &[Value<'a>]) -> Option<()> {
+        self.note_unbounded();
+        let results = self.apply(function, values)?;
+        self.escape(results).map(drop)
     }
 
     fn note_call(&mut self, values: &[Value<'a>]) -> Option<()> {

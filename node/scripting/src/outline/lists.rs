@@ -1,8 +1,9 @@
 //! Values whose places are known: the `...` of a function, and tables such as `{'sadd', KEYS[1]}`, in which scripts collect
 //! the arguments of a command.
 
-use super::Argument::{Key, KeyOrUnknown, Keys, Literal, Pairs};
+use super::Argument::{Element, Key, KeyOrUnknown, Keys, Literal, Pairs};
 use super::tokens::Token::{Number, Symbol, Word};
+use super::tokens::tokens;
 use super::{Reader, Site, Table, UNKNOWN, UNKNOWNS, Value};
 
 impl<'a> Reader<'_, 'a> {
@@ -96,6 +97,26 @@ impl<'a> Reader<'_, 'a> {
             _ => UNKNOWN,
         });
         Value::Table(Table::List(self.add_list(kept.chain([UNKNOWNS]).collect())), site)
+    }
+
+    /// Reads each `local name = table.remove(ARGV, 1)` at the start of a script, as some of Redisson's have.
+    pub(super) fn shifted_arguments(&mut self) -> Option<()> {
+        let removal = tokens(b"= table.remove(ARGV, 1)")?;
+        for number in 1.. {
+            let [Word("local"), Word(name), rest @ ..] = self.rest else { break };
+            let Some(rest @ [Symbol(";") | Word(_), ..]) = rest.strip_prefix(&removal[..]) else { break };
+            if self.wanted.is_some()
+                || matches!(*name, "table" | "ARGV")
+                || matches!(rest[0], Word("and" | "or"))
+            {
+                break;
+            }
+            self.rest = rest;
+            self.skip(Symbol(";"));
+            self.locals.push(("ARGV", UNKNOWN));
+            self.declare(name, Value::Plain(Element(number)))?;
+        }
+        Some(())
     }
 
     /// Skips `[#name + 1] =` up to the last symbol, after the variable `name`.

@@ -92,6 +92,7 @@ fn read_tokens<'a>(
             records: records.clone(),
             ..Reader::default()
         };
+        reader.shifted_arguments()?;
         reader.block()?;
         reader.expect(End)?;
         reader.enter_escaped()?;
@@ -472,11 +473,12 @@ impl<'a> Reader<'_, 'a> {
             "ipairs" | "pairs" => Value::Pairs,
             "unpack" => Value::Unpack,
             "pcall" => Value::Pcall,
+            "xpcall" => Value::Xpcall,
             "next" => Value::Next,
             "type" | "tonumber" => Value::Inspect,
             "tostring" => Value::Tostring,
             "assert" => Value::Assert,
-            "cjson" => Value::JsonLibrary,
+            "cjson" | "math" | "string" => Value::Library,
             "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,
             _ => UNKNOWN,

@@ -3,6 +3,10 @@
 
 use super::{Argument, Reader, Role, Site, Table, UNKNOWN, Value};
 
+/// The usual functions of [`Value::Library`] that have one result.
+const ONE_RESULT: &str =
+    "encode decode abs ceil floor fmod max min pow random format len lower rep sub upper";
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {
     pub(super) site: Site,
@@ -37,7 +41,8 @@ impl<'a> Reader<'_, 'a> {
             (Value::TableLibrary, "insert") => Value::Insert,
             (Value::TableLibrary, "remove") => Value::Remove,
             (Value::TableLibrary, "sort") => Value::Sort,
-            (Value::TableLibrary, "concat") | (Value::JsonLibrary, "encode") => Value::Inspect,
+            (Value::TableLibrary, "concat") => Value::Inspect,
+            (Value::Library, _) if ONE_RESULT.split(' ').any(|known| known == name) => Value::Inspect,
             // Lua 5.1 has none, so scripts write `table.unpack or unpack`.
             (Value::TableLibrary, "unpack") => Value::Unpack,
             _ => self.escape_all(&[table])?,

@@ -460,3 +460,44 @@ fn keys_and_values_are_told_apart_only_if_no_value_can_get_to_the_place_of_a_key
         assert_eq!(outline(&format!("{filled} {used}")).unwrap(), expected, "{used}");
     }
 }
+
+#[test]
+fn an_argument_keeps_its_number_only_if_it_is_removed_before_anything_else() {
+    let (first, second) = ("local a = table.remove(ARGV, 1)", "local b = table.remove(ARGV, 1)");
+    for (before, expected) in [
+        (format!("{first}; {second}"), "ARGV1 ARGV2 ?"),
+        (format!("{first} or 'x' {second}"), "? ? ?"),
+        (format!("{first} .. 'x' {second}"), "? ? ?"),
+        (format!("{first} table.remove(ARGV, 1) {second}"), "ARGV1 ? ?"),
+        (format!("{first} {second} a = b"), "? ARGV2 ?"),
+        (format!("local ARGV = table.remove(ARGV, 1) {first} {second}"), "? ? ?"),
+    ] {
+        let code = format!("{before} redis.call(a, b, ARGV[1])");
+        assert_eq!(outline(&code).as_deref(), Some(expected), "{code}");
+    }
+}
+
+#[test]
+fn a_list_can_grow_by_one_result_of_a_standard_function() {
+    for (value, expected) in
+        [("math.floor(n)", "zadd K1? ?*"), ("('%d'):format(n)", "?*"), ("math.modf(n)", "?*")]
+    {
+        let code =
+            format!("local t, n = {{'zadd', KEYS[1]}}, 1 table.insert(t, {value}) redis.call(unpack(t))");
+        assert_eq!(outline(&code).as_deref(), Some(expected), "{code}");
+    }
+}
+
+#[test]
+fn the_callbacks_of_xpcall_and_sort_belong_to_the_function_that_passes_them() {
+    let code = "redis.register_function('get', function(k) return redis.call('get', k[1]) end) \
+        redis.register_function('add', function(k, args) \
+            table.sort(args, function(a, b) return redis.call('ttl', a) < 0 end) \
+            xpcall(function() redis.call('incr', k[1]) end, function(why) redis.call('del', why) end) end)";
+    assert_eq!(outline_of(code, Some("get")).as_deref(), Some("get K"));
+    assert_eq!(outline_of(code, Some("add")).as_deref(), Some("ttl ?; incr K; del ?"));
+    assert_eq!(
+        ["get", "add"].map(|name| read(code.as_bytes(), Some(name)).unwrap().ends_soon),
+        [true, false]
+    );
+}

@@ -41,8 +41,10 @@ pub(super) enum Value<'a> {
     Unpack,
     Tostring,
     Assert,
-    JsonLibrary,
+    /// `cjson`, `math` or `string`.
+    Library,
     Pcall,
+    Xpcall,
     TableLibrary,
     Getn,
     Insert,
