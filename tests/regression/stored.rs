@@ -186,3 +186,30 @@ fn a_document_migrates_that_is_larger_than_any_request_may_be() {
     let mut target = Client::connect(server.port + 1);
     wait_until("it has moved", || target.line("JSON.ARRLEN {b}document") == Value::Integer(30));
 }
+
+#[test]
+fn a_master_does_not_report_a_migrating_slot_as_empty_that_its_successor_has() {
+    let mut server = ringmaster(1, &[]);
+    assert!(server.end());
+    let ([me, successor, target], ports) = (["a", "b", "c"].map(|id| id.repeat(40)), kit::free_ports(2));
+    let line = |id: &str, port: u16, shard: &str, rest: &str| {
+        format!("{id} 127.0.0.1:{port}@{},,shard-id={shard} {rest}\n", port + 10_000)
+    };
+    let lines = [
+        line(
+            &me,
+            server.port,
+            &me,
+            &format!("myself,master - 0 0 1 connected 0 [0->-{target}] [1->-{target}]"),
+        ),
+        line(&successor, ports, &me, "master - 0 0 2 connected 1-16383"),
+        line(&target, ports + 1, &target, "master - 0 0 3 connected"),
+    ];
+    fs::write(server.folder.join("nodes.conf"), lines.concat() + "vars currentEpoch 3 lastVoteEpoch 0\n")
+        .unwrap();
+    server.restart(&[]).unwrap();
+    let mut client = Client::connect(server.port);
+    wait_until("it has loaded", || client.info("loading") == "0");
+    let replies = [0, 1].map(|slot| client.line(&format!("CLUSTER GETKEYSINSLOT {slot} 10")).to_string());
+    assert_eq!(replies, ["*[]", "-ERR I'm not the owner of hash slot 1"]);
+}

@@ -56,6 +56,15 @@ impl Cluster {
         owner.zip(self.importing_from(slot)).is_some_and(|(owner, source)| !self.same_shard(owner, source))
     }
 
+    /// Whether this master was migrating `slot` when another one of its shard took it over, with its keys. A tool that found the
+    /// slot empty here would give it to the target.
+    pub fn is_replaced_as_source(&self, slot: Slot) -> bool {
+        let is_successor = |owner| owner != self.me && self.same_shard(owner, self.me);
+        self.myself().is_master()
+            && self.migrating_to(slot).is_some()
+            && self.slots.owner(slot).is_some_and(is_successor)
+    }
+
     /// Whether the node `id` is still the one from which this node gets the keys of `slot`.
     pub fn takes_keys_from(&self, id: NodeId, slot: Slot) -> bool {
         let Some(sender) = self.nodes.find(id) else { return true };

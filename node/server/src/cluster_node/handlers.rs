@@ -366,6 +366,9 @@ pub fn getkeysinslot(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let invalid = Error::new("ERR Invalid slot or number of keys");
     let slot = slot_argument(call, 2).map_err(|_| invalid.clone())?;
     let count = parse_integer(call.args[3]).and_then(|n| usize::try_from(n).ok()).ok_or(invalid)?;
+    if core.cluster.is_replaced_as_source(slot) {
+        return Err(Error::text(cluster::CommandError::NotTheOwner(slot).to_string()));
+    }
     if await_emptied(core, call, slot, b"*0\r\n") {
         return Ok(());
     }

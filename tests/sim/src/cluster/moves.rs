@@ -351,7 +351,9 @@ impl World {
     /// Runs MIGRATE for one key. The target accepts it if it owns or imports the slot.
     fn migrate_key(&mut self, slot: Slot, key: u8, source: usize, target: usize) -> bool {
         let serves = |brain: &Cluster| brain.owner(slot) == Owner::Me && brain.myself().is_master();
-        let here = |brain: &Cluster| serves(brain) || brain.migrating_to(slot).is_some();
+        let lists_keys =
+            |brain: &Cluster| brain.migrating_to(slot).is_some() && !brain.is_replaced_as_source(slot);
+        let here = |brain: &Cluster| serves(brain) || lists_keys(brain);
         let takes = |brain: &Cluster| serves(brain) || brain.importing_from(slot).is_some();
         let can = |i: usize, may: &dyn Fn(&Cluster) -> bool| {
             let node = &self.nodes[i];
