@@ -101,20 +101,20 @@ impl<'a> Reader<'_, 'a> {
 
     /// Reads each `local name = table.remove(ARGV, 1)` at the start of a script, as some of Redisson's have.
     pub(super) fn shifted_arguments(&mut self) -> Option<()> {
-        let removal = tokens(b"= table.remove(ARGV, 1)")?;
+        let removals = [tokens(b"= table.remove(ARGV, 1)")?, tokens(b"= tonumber(table.remove(ARGV, 1))")?];
         for number in 1.. {
             let [Word("local"), Word(name), rest @ ..] = self.rest else { break };
-            let Some(rest @ [Symbol(";") | Word(_), ..]) = rest.strip_prefix(&removal[..]) else { break };
-            if self.wanted.is_some()
-                || matches!(*name, "table" | "ARGV")
-                || matches!(rest[0], Word("and" | "or"))
-            {
+            let mut forms = removals.iter().zip([Value::Plain(Element(number)), UNKNOWN]);
+            let found = forms.find_map(|(removal, value)| Some((rest.strip_prefix(&removal[..])?, value)));
+            let Some((rest @ [Symbol(";") | Word(_), ..], value)) = found else { break };
+            let is_shadowing = matches!(*name, "table" | "tonumber" | "ARGV");
+            if self.wanted.is_some() || is_shadowing || matches!(rest[0], Word("and" | "or")) {
                 break;
             }
             self.rest = rest;
             self.skip(Symbol(";"));
             self.locals.push(("ARGV", UNKNOWN));
-            self.declare(name, Value::Plain(Element(number)))?;
+            self.declare(name, value)?;
         }
         Some(())
     }

@@ -466,6 +466,7 @@ fn an_argument_keeps_its_number_only_if_it_is_removed_before_anything_else() {
     let (first, second) = ("local a = table.remove(ARGV, 1)", "local b = table.remove(ARGV, 1)");
     for (before, expected) in [
         (format!("{first}; {second}"), "ARGV1 ARGV2 ?"),
+        (format!("local a = tonumber(table.remove(ARGV, 1)) {second}"), "? ARGV2 ?"),
         (format!("{first} or 'x' {second}"), "? ? ?"),
         (format!("{first} .. 'x' {second}"), "? ? ?"),
         (format!("{first} table.remove(ARGV, 1) {second}"), "ARGV1 ? ?"),
