@@ -146,10 +146,16 @@ pub(crate) fn read_all(config: &Config, homes: &mut [Home], second: Option<u64>)
             && !home.log.is_outdated
             && home.log.anchor.as_ref().is_some_and(|anchor| anchor.node == home.node)
     };
-    let run =
-        homes.iter().filter(|home| is_damaged(home) || may_be_truncated(home)).filter_map(last_run).min();
-    if run.is_some() && homes.iter().any(|home| last_run(home) > run) {
-        read(homes, run);
+    let mut limit = None;
+    // A log that an interrupted repair has given a new run shows only then how far the others must go back.
+    loop {
+        let short = homes.iter().filter(|home| is_damaged(home) || may_be_truncated(home));
+        let run = short.filter_map(last_run).min().filter(|run| limit.is_none_or(|limit| *run < limit));
+        if run.is_none() || homes.iter().all(|home| last_run(home) <= run) {
+            break;
+        }
+        limit = run;
+        read(homes, limit);
     }
     for (core, home) in (0..).zip(homes).filter(|(_, home)| is_damaged(home) && home.log.anchor.is_none()) {
         let Some(first) = first.clone() else { break };

@@ -12,7 +12,8 @@ use crate::Log;
 
 /// The anchor to append to one log, after its cut.
 ///
-/// Damaged logs get their cuts and anchors last. Until then, the next plan finds the damage and has the rest.
+/// Damaged logs get their cuts and anchors last. Until then, the next plan finds the damage and has the rest. An interruption
+/// between the last cut and its anchor needs another repair.
 pub struct NewRun {
     /// The last file of the log.
     pub path: PathBuf,

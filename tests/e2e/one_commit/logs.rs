@@ -442,6 +442,24 @@ fn a_repair_keeps_the_snapshots_that_have_what_it_cuts_off() {
 }
 
 #[test]
+fn a_repair_goes_on_after_it_has_mended_only_the_log_that_lacks_a_run() {
+    let mut pair = Pair::with_aof("always");
+    pair.ask("MSET a 1 b 1");
+    assert!(pair.process.end());
+    let first_run = pair.log(0);
+    pair.restart(&[]);
+    pair.ask("MSET a 2 b 2");
+    assert!(pair.process.end());
+    fs::write(pair.log_path(0), first_run).unwrap();
+    let whole = pair.log(1);
+    pair.ctl(&["repair", "--yes"]).unwrap();
+    fs::write(pair.log_path(1), whole).unwrap();
+    pair.ctl(&["repair", "--yes"]).unwrap();
+    pair.restart(&[]);
+    assert_eq!(pair.ask("MGET a b"), "*[1, 1]");
+}
+
+#[test]
 fn redis_and_valkey_load_the_aof_of_a_core() {
     load_in_peers("yes");
 }
