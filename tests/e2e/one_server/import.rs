@@ -137,6 +137,25 @@ fn a_paused_replica_keeps_the_last_writes_of_a_master_that_has_ended() {
 }
 
 #[test]
+fn a_replica_that_has_stalled_reads_its_socket_before_it_times_out() {
+    let options = ["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"];
+    let source = standalone_peer("VALKEY_SERVER", &options);
+    let server = Server::start(1, &["--repl-timeout", "2", "--enable-debug-command", "yes"]);
+    let (mut client, mut writer) = (server.client(), Client::connect(source.port));
+    expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
+    expect(&mut writer, "SET a 1;WAIT 1 0", ":1");
+    client.send(b"DEBUG SLEEP 3\r\n");
+    wait_until("it stalls", || {
+        writer.line("SET a 1") == Value::ok() && writer.line("WAIT 1 200") == Value::Integer(0)
+    });
+    writer.lines(["SET a 2", "WAIT 1 50"].map(String::from));
+    drop(source);
+    assert_eq!(client.read(), Some(Value::ok()));
+    wait_until("it has noticed", || client.info("master_link_status") == "down");
+    assert_eq!(client.line("GET a").text(), "2");
+}
+
+#[test]
 fn a_snapshot_that_cannot_be_used_is_freed_in_the_background() {
     let (source, _) = source("VALKEY_SERVER", &[]);
     let server = Server::start(2, &["--databases", "2"]);

@@ -53,7 +53,8 @@ fn sockets(lines: &mut Vec<String>) -> io::Result<()> {
     let ((mut one, mut other), mut bytes) = (connected(listener)?, [0; 2]);
     record! { lines:
         TcpStream::connect((Ipv4Addr::LOCALHOST, 1)).map(drop); one.write_all(b"ab"); one.shutdown(Shutdown::Write);
-        one.write(b"c"); other.read_exact(&mut bytes).map(|()| bytes); other.read(&mut bytes); other.write_all(b"de");
+        one.write(b"c"); other.peek(&mut bytes[..1]); other.read_exact(&mut bytes).map(|()| bytes); other.peek(&mut bytes);
+        other.read(&mut bytes); other.write_all(b"de");
         one.read_exact(&mut bytes).map(|()| bytes);
     }
     // A close with unread data resets the connection. The first byte arrives in one segment with others.

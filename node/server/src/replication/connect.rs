@@ -209,7 +209,12 @@ impl Connection<'_> {
     /// Reads once. `None` if nothing comes within `wait`, and the link has not timed out yet.
     pub async fn read_within(&mut self, wait: Duration) -> Option<Result<(), Ended>> {
         self.rest = 0..0;
-        self.rest.end = match executor::with_timeout(wait, self.stream.read(&mut self.buffer)).await {
+        let mut read = executor::with_timeout(wait, self.stream.read(&mut self.buffer)).await;
+        // After a long iteration, the timer comes before the news that there is something to read.
+        while read.is_none() && self.task.with_source(|source| source.has_input()).unwrap_or(false) {
+            read = executor::with_timeout(KEEPALIVE, self.stream.read(&mut self.buffer)).await;
+        }
+        self.rest.end = match read {
             None => return self.task.check_silence().err().map(Err),
             Some(Ok(0)) => return Some(Err(io::Error::other("connection lost").into())),
             Some(Err(error)) => return Some(Err(error.into())),

@@ -1,5 +1,6 @@
 //! The state of the link to the master of a core or of the process. `connect` opens the link.
 
+use std::mem::MaybeUninit;
 use std::time::Instant;
 
 use base::probe::{self, Mark};
@@ -114,6 +115,14 @@ impl Source {
     /// A master to which there has been no link yet.
     pub fn new(address: Address) -> Source {
         Source { id: random_u64(), master: MasterReport::new(address), socket: None }
+    }
+
+    /// Whether the kernel has bytes of the master that are still to be read.
+    pub fn has_input(&self) -> bool {
+        let (byte, flags) = (&mut [MaybeUninit::uninit()], libc::MSG_PEEK | libc::MSG_DONTWAIT);
+        self.socket
+            .as_ref()
+            .is_some_and(|socket| socket.recv_with_flags(byte, flags).is_ok_and(|len| len > 0))
     }
 
     /// Notes that the link is down, and returns what it was.

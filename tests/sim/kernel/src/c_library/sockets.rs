@@ -90,9 +90,10 @@ simulate! {
     }
 
     fn recv(fd: c_int, buffer: *mut u8, len: size_t, flags: c_int) -> ssize_t {
-        assert!(flags & !libc::MSG_DONTWAIT == 0, "recv with the flags {flags} is not simulated");
+        assert!(flags & !(libc::MSG_DONTWAIT | libc::MSG_PEEK) == 0, "recv with the flags {flags} is not simulated");
         let buffer = slice::from_raw_parts_mut(buffer, len);
-        blocking(fd, flags == 0, |k, file| k.receive(k.socket_of(file)?, buffer)).map(|len| len as _)
+        let receive = if flags & libc::MSG_PEEK == 0 { Kernel::receive } else { Kernel::peek };
+        blocking(fd, flags & libc::MSG_DONTWAIT == 0, |k, file| receive(k, k.socket_of(file)?, buffer)).map(|len| len as _)
     }
 
     fn getsockname(fd: c_int, address: *mut sockaddr_in, len: *mut socklen_t) -> c_int {

@@ -179,14 +179,23 @@ impl Kernel {
         Ok(bytes.len())
     }
 
-    /// Takes what has arrived. Returns 0 at the end.
-    pub fn receive(&mut self, id: usize, buffer: &mut [u8]) -> Result<usize> {
+    /// Copies what has arrived. Returns 0 at the end.
+    pub fn peek(&mut self, id: usize, buffer: &mut [u8]) -> Result<usize> {
         let socket = &mut self.sockets[id];
-        let len = socket.received.len().min(buffer.len());
-        if len == 0 {
+        if socket.received.is_empty() || buffer.is_empty() {
             return if socket.can_receive() { socket.error.take().map_or(Ok(0), Err) } else { Err(EAGAIN) };
         }
-        socket.received.read_exact(&mut buffer[..len]).expect("it has so many bytes");
+        let (front, back) = socket.received.as_slices();
+        let len = socket.received.len().min(buffer.len());
+        front.chain(back).read_exact(&mut buffer[..len]).expect("it has so many bytes");
+        Ok(len)
+    }
+
+    /// The same, and takes it.
+    pub fn receive(&mut self, id: usize, buffer: &mut [u8]) -> Result<usize> {
+        let len = self.peek(id, buffer)?;
+        let socket = &mut self.sockets[id];
+        socket.received.drain(..len);
         if let Some(peer) = socket.peer {
             let could_send = self.can_send(peer);
             self.sockets[peer].unread_bytes -= len;
