@@ -561,3 +561,27 @@ fn a_replica_that_has_left_the_in_sync_set_does_not_replace_newer_files() {
         master.expect("EXISTS a b", keys);
     }
 }
+
+#[test]
+fn an_elected_member_applies_the_writes_that_have_waited_for_a_script() {
+    let options = "--synchronous-replication no --busy-reply-threshold 10";
+    let mut master = Member::start(2, &format!("--bootstrap yes {options}"));
+    let [replica, witness] =
+        ["", "--cluster-witness yes"].map(|more| Member::start(2, &format!("{LAYOUT} {options} {more}")));
+    master.expect("GROUP CREATE", "+OK");
+    master.add(&replica);
+    replica.await_info(&["group_voters:2"]);
+    master.add(&witness);
+    for member in [&replica, &witness] {
+        member.await_info(&["group_voters:3", "group_can_fail_over:1"]);
+    }
+    master.expect("SET a 0;WAIT 1 0", ":1");
+    let (mut reader, mut other) = (login(replica.ingress), login(replica.process.port));
+    reader.send(b"READONLY\r\nEVAL_RO \"while true do end\" 0\r\n");
+    wait_until("it is busy", || other.line("PING").text().starts_with("BUSY"));
+    master.expect("SET a 1;WAIT 1 50;SET b 1;WAIT 1 50", ":0");
+    master.process.kill();
+    assert!(reader.read() == Some(Value::ok()) && matches!(reader.read(), Some(Value::Error(_))));
+    replica.await_lead();
+    replica.expect("MGET a b", "*[1, 1]");
+}

@@ -20,6 +20,9 @@ use crate::replication::{self, Joining};
 /// A handover waits for the requests that have begun for this part of its timeout.
 const DRAIN_PARTS: u32 = 50;
 
+/// How long an elected member waits for the stream that it has received. A pause can hold that back for any time.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
 /// The duty and the pause that the cores should have, unless they have them.
 fn due(core: &Core) -> Option<(Duty, bool)> {
     let member = core.group.member.as_ref()?;
@@ -36,20 +39,26 @@ fn due(core: &Core) -> Option<(Duty, bool)> {
 pub(super) fn begin_if_due(core: &mut Core) {
     if due(core).is_some() && !std::mem::replace(&mut member(core).is_switching, true) {
         core.spawn(async |core| {
-            let mut drain = None;
-            with_cores(&core, |core| switch(core, &mut drain)).await;
+            let (mut drain, mut catch_up) = (None, None);
+            with_cores(&core, |core| switch(core, &mut drain, &mut catch_up)).await;
             let core = &mut *core.borrow_mut();
             (member(core).is_switching, member(core).has_news) = (false, true);
         });
     }
 }
 
-/// Returns `None` if some core is not ready. `drain` is until when it waits for the requests that have begun.
-fn switch(core: &mut Core, drain: &mut Option<Instant>) -> Option<()> {
+/// Returns `None` if some core is not ready. `drain` is until when it waits for the requests that have begun, and
+/// `catch_up` until when for the stream.
+fn switch(core: &mut Core, drain: &mut Option<Instant>, catch_up: &mut Option<Instant>) -> Option<()> {
     let Some((duty, is_paused)) = due(core) else { return Some(()) };
     let is_shut = |core: &mut Core| core.group.refuses_keys() && replication::has_settled_replies(core);
     let changes_role = duty.leads() != member(core).duty.leads();
     if is_any_core_busy(core) || changes_role && core.on_cores(&core.all_cores(), is_shut).contains(&false) {
+        return None;
+    }
+    // It may have waited for a script that the election has ended.
+    let is_behind = changes_role && duty.leads() && core.shared.replication.with(|it| it.is_behind_stream());
+    if is_behind && Instant::now() < *catch_up.get_or_insert(Instant::now() + CATCH_UP) {
         return None;
     }
     // The pause would catch a request between two cores, which can then neither run nor go to the next master.

@@ -122,6 +122,11 @@ impl Commands {
         self.pieces.push(piece);
     }
 
+    /// How many of the bytes are not applied yet.
+    pub fn unapplied(&self) -> u64 {
+        (self.bytes.len() - self.applied.map_or(0, |(_, place)| place.bytes)) as u64
+    }
+
     /// Where the next batch ends early, if it does.
     fn stop(&self) -> Option<(usize, Place)> {
         // Some command must be left for the last batch.

@@ -124,9 +124,11 @@ fn greeting(core: &Core) -> ReplicaInfo {
 async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -> Result<Infallible, Ended> {
     let (core, mut acks, mut last_writer) = (task.core(), Acks::default(), None);
     let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
+    let note_rest = |commands: &Commands| task.with_source(|it| it.master.unapplied = commands.unapplied());
     task.report(Link::Following)?;
     loop {
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
+        note_rest(&commands)?;
         while let (bytes @ [_, ..], db) = commands.complete_bytes() {
             let mut failure = None;
             let run = |core: &mut Core| {
@@ -143,7 +145,9 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
                 exit_if_configured(core, &why).await;
             }
             outcome?;
-            if commands.remove_complete() {
+            let has_more = commands.remove_complete();
+            note_rest(&commands)?;
+            if has_more {
                 executor::yield_now().await;
             }
         }
@@ -151,7 +155,6 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
             exit_if_configured(core, &why).await;
             return Err(Ended::Unusable(why));
         }
-        task.with_source(|source| source.master.unapplied = commands.bytes().len() as u64)?;
         let is_asked = std::mem::take(&mut commands.asks_for_ack);
         if is_asked || acks.time_to_next().is_zero() {
             acknowledge(core, &mut connection, &mut acks, is_asked).await;

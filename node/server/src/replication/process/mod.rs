@@ -366,6 +366,11 @@ impl Shared {
         self.source.as_ref().map(|source| source.master.clone())
     }
 
+    /// Whether a part of the master's stream has arrived and is not applied yet.
+    pub fn is_behind_stream(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.master.unapplied > 0 || source.has_input())
+    }
+
     /// The master, unless another has replaced the one with this `id`.
     pub fn source(&mut self, id: u64) -> Option<&mut Source> {
         self.source.as_mut().filter(|source| source.id == id)
