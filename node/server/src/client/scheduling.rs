@@ -144,16 +144,16 @@ impl Client {
         if self.is_application() { self.close(Closing::AfterRequests) } else { self.shut() }
     }
 
-    /// A receive has failed with `errno`.
-    pub fn socket_failed(&mut self, errno: i32) {
-        if self.outlasts(errno) && self.has_input() { self.peer_closed() } else { self.shut() }
+    /// A receive has failed with `errno`. A request that waits while the core `is_paused` is dropped, as in Redis.
+    pub fn socket_failed(&mut self, errno: i32, is_paused: bool) {
+        if self.outlasts(errno, is_paused) && self.has_input() { self.peer_closed() } else { self.shut() }
     }
 
     /// A send has failed. The kernel may have further requests, and the receive must end after them: on a unix socket,
     /// the peer may have closed only its reading side.
     pub(super) fn send_failed(&mut self, errno: i32) {
-        if !(self.outlasts(errno) && self.is_open() && self.is_application()) {
-            return self.socket_failed(errno);
+        if !(self.outlasts(errno, false) && self.is_open() && self.is_application()) {
+            return self.socket_failed(errno, false);
         }
         // An error means that the connection has ended already.
         let _ = SockRef::from(&self.endpoint.descriptor).shutdown(Shutdown::Both);
@@ -161,8 +161,9 @@ impl Client {
 
     /// Whether the requests that have arrived still run, because the peer has only closed without reading. They do as far as
     /// they wait only for the cores: a single server would have run them before its first reply.
-    fn outlasts(&self, errno: i32) -> bool {
-        let is_due = self.has_reply_queue() || !matches!(self.wait, Wait::Blocked | Wait::Postponed);
+    fn outlasts(&self, errno: i32, is_paused: bool) -> bool {
+        let is_held = self.wait == Wait::Blocked || self.wait == Wait::Postponed && is_paused;
+        let is_due = self.has_reply_queue() || !is_held;
         matches!(errno, libc::EPIPE | libc::ECONNRESET) && self.is_served() && is_due && !self.waits_to_take()
     }
 

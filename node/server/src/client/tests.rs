@@ -114,3 +114,16 @@ fn held_replies_count_as_unsent_and_are_freed_with_their_client() {
     assert!(!client.free_some_replies(&mut core.held_replies));
     assert_eq!(core.held_replies.cancel(index).count(), 0);
 }
+
+#[test]
+fn a_reset_drops_a_postponed_request_only_during_a_pause() {
+    for is_paused in [false, true] {
+        let mut core = Core::for_test();
+        let (writer, admin) = (core.connect(), core.connect());
+        core.request(admin, "CLIENT PAUSE 100000 WRITE");
+        core.request(writer, "SET a 1");
+        client(&mut core, writer).socket_failed(libc::ECONNRESET, is_paused);
+        core.request(admin, "CLIENT UNPAUSE");
+        assert_eq!(core.request(admin, "EXISTS a"), if is_paused { ":0" } else { ":1" });
+    }
+}

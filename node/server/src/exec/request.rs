@@ -244,9 +244,15 @@ impl Core {
         self.serve_blocked();
     }
 
+    /// Whether postponed requests wait for more than the other cores, so that a single server would hold them back too.
+    pub fn is_paused(&self) -> bool {
+        self.pause.is_on() || !self.group.role().serves()
+    }
+
     /// Handles a client whose peer has closed its side: it closes after its replies once all its requests have run.
     /// Returns whether this has unblocked a command, so that the next requests may run.
     fn close_half_closed(&mut self, index: u32) -> bool {
+        let is_paused = self.is_paused();
         let Some(client) = self.clients.get_mut(index).filter(|client| client.is_half_closed()) else {
             return false;
         };
@@ -256,9 +262,8 @@ impl Core {
         }
         let (session, is_blocked, is_elsewhere) =
             (client.session(), client.is_blocked(), client.has_reply_queue());
-        let is_paused = client.is_postponed() && (self.pause.is_on() || !self.group.role().serves());
         // What is left of its input is an incomplete request, or one that would take an element when the peer is long gone.
-        if client.may_run() && !is_elsewhere || is_paused && client.waits_to_take() {
+        if client.may_run() && !is_elsewhere || is_paused && client.is_postponed() && client.waits_to_take() {
             client.close_after_reply();
             return false;
         }

@@ -48,7 +48,7 @@ pub fn received(core: &mut Core, ring: &mut ClientRing, completion: &Completion)
         client.peer_closed();
     } else {
         run_last(core, &mut client);
-        client.socket_failed(-completion.result);
+        client.socket_failed(-completion.result, core.is_paused());
     }
     put_back(core, client);
 }
