@@ -575,7 +575,7 @@ fn an_elected_member_applies_the_writes_that_have_waited_for_a_script() {
     for member in [&replica, &witness] {
         member.await_info(&["group_voters:3", "group_can_fail_over:1"]);
     }
-    master.expect("SET a 0;WAIT 1 0", ":1");
+    master.expect("SET a 0;WAIT 1 0;SET b 0;WAIT 1 0", ":1");
     let (mut reader, mut other) = (login(replica.ingress), login(replica.process.port));
     reader.send(b"READONLY\r\nEVAL_RO \"while true do end\" 0\r\n");
     wait_until("it is busy", || other.line("PING").text().starts_with("BUSY"));

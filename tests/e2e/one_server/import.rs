@@ -117,13 +117,16 @@ fn a_paused_replica_still_answers_its_master() {
     assert_eq!(client.line("GET a").text(), "2");
 }
 
+/// The first write may be in the snapshot, after which a master begins its stream only at a later acknowledgement.
+const AWAIT_STREAM: &str = "SET a 0;WAIT 1 0;SET a 1;WAIT 1 0";
+
 #[test]
 fn a_paused_replica_keeps_the_last_writes_of_a_master_that_has_ended() {
     let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
     let (server, mut writer) = (Server::start(2, &[]), Client::connect(source.port));
     let mut client = server.client();
     expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
-    expect(&mut writer, "SET a 1;WAIT 1 0", ":1");
+    expect(&mut writer, AWAIT_STREAM, ":1");
     expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
     // The second write stays in the socket.
     expect(&mut writer, "SET a 2;WAIT 1 100;SET b 2;WAIT 1 100", ":0");
@@ -143,7 +146,7 @@ fn a_replica_that_has_stalled_reads_its_socket_before_it_times_out() {
     let server = Server::start(1, &["--repl-timeout", "2", "--enable-debug-command", "yes"]);
     let (mut client, mut writer) = (server.client(), Client::connect(source.port));
     expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", source.port), "+OK");
-    expect(&mut writer, "SET a 1;WAIT 1 0", ":1");
+    expect(&mut writer, AWAIT_STREAM, ":1");
     client.send(b"DEBUG SLEEP 3\r\n");
     wait_until("it stalls", || {
         writer.line("SET a 1") == Value::ok() && writer.line("WAIT 1 200") == Value::Integer(0)
