@@ -56,8 +56,11 @@ fn switch(core: &mut Core, drain: &mut Option<Instant>, catch_up: &mut Option<In
     if is_any_core_busy(core) || changes_role && core.on_cores(&core.all_cores(), is_shut).contains(&false) {
         return None;
     }
-    // It may have waited for a script that the election has ended.
-    let is_behind = changes_role && duty.leads() && core.shared.replication.with(|it| it.is_behind_stream());
+    // The stream may have waited for a script that the election has ended.
+    let is_elected = matches!(member(core).duty, Duty::Follow(_))
+        && !matches!(duty, Duty::Follow(_))
+        && member(core).cluster.myself().is_master();
+    let is_behind = is_elected && core.shared.replication.with(|shared| shared.is_behind_stream());
     if is_behind && Instant::now() < *catch_up.get_or_insert(Instant::now() + CATCH_UP) {
         return None;
     }
