@@ -441,6 +441,8 @@ marks! {
     OfferFollowsGrant,
     /// A promoted replica takes a slot whose claim it had not heard from its master.
     SuccessorTakesOffer,
+    /// A promoted replica that has restarted imports a slot again, whose keys MIGRATE had brought.
+    SuccessorImportsAgain,
     /// A promoted replica deletes the keys of an import that its master did not finish.
     SuccessorDeletesImportedKeys,
     /// `slot-balance` moves slots.

@@ -83,6 +83,7 @@ struct Parsed {
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
+    final_offers: SlotSet,
     requests: Vec<(SlotSet, NodeId, u64)>,
 }
 
@@ -148,6 +149,7 @@ impl Cluster {
             ("slotsGivenUp", &given_up),
             ("slotsOnceGranted", &self.slots.once_granted),
             ("slotsKeptOpen", &self.slots_to_keep_open()),
+            ("finalOffers", &self.final_offers_to_store()),
         ];
         for (name, slots) in sets.into_iter().filter(|(_, slots)| !slots.is_empty()) {
             let _ = write!(text, " {name} {}", slot_list(slots));
@@ -276,6 +278,7 @@ impl Parsed {
                 "slotsgivenup" => self.given_up = read_slot_list(value)?,
                 "slotsoncegranted" => self.once_granted = read_slot_list(value)?,
                 "slotskeptopen" => self.kept_open = read_slot_list(value)?,
+                "finaloffers" => self.final_offers = read_slot_list(value)?,
                 "recentimport" => self.recent_imports.push(slots_of_node()?),
                 "offeredslots" => self.offers.push(slots_of_node()?),
                 "requestedslots" => {
@@ -408,7 +411,8 @@ impl Parsed {
         }
         for (from, slots) in self.offers {
             let Some(from) = cluster.nodes.find(from) else { continue };
-            cluster.slots.offers.extend(slots.iter().map(|slot| (slot, Offer::stored(from, now))));
+            let offer = |slot| (slot, Offer::stored(from, self.final_offers.contains(slot), now));
+            cluster.slots.offers.extend(slots.iter().map(offer));
         }
         self.requests.iter().for_each(|(slots, by, epoch)| cluster.note_request(slots, *by, *epoch));
         cluster.formation.digest = self.plan;

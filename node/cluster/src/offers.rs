@@ -14,7 +14,7 @@
 //!
 //! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. Offers count
 //! after a restart only if the files are certain to have the keys. So they are stored in `nodes.conf` by a promoted replica,
-//! and by any replica with `appendfsync always`.
+//! and by any replica with `appendfsync always`. One that restarts with the keys of a MIGRATE imports the slot again.
 
 use std::collections::BTreeMap;
 
@@ -42,8 +42,8 @@ pub(crate) struct Offer {
 
 impl Offer {
     /// An offer that was read from `nodes.conf`.
-    pub(crate) fn stored(from: NodeIndex, now: u64) -> Offer {
-        Offer { from, since: now, is_final: false, is_stored: true }
+    pub(crate) fn stored(from: NodeIndex, is_final: bool, now: u64) -> Offer {
+        Offer { from, since: now, is_final, is_stored: true }
     }
 }
 
@@ -62,6 +62,12 @@ impl Cluster {
     /// Whether `nodes.conf` has the offers.
     pub(crate) fn stores_offers(&self) -> bool {
         self.myself().is_master() || self.config.syncs_set_slot
+    }
+
+    /// The slots among them whose keys are on no other shard.
+    pub(crate) fn final_offers_to_store(&self) -> SlotSet {
+        let offers = self.slots.offers.iter().filter(|(_, offer)| offer.is_final && self.stores_offers());
+        offers.map(|(slot, _)| *slot).collect()
     }
 
     pub(crate) fn offers_changed(&mut self) {
@@ -114,6 +120,10 @@ impl Cluster {
             };
             if self.slots.owner(slot).is_some_and(has_won) {
                 self.slots.offers.remove(&slot);
+            } else if offer.is_stored && self.is_import_open(slot, offer) {
+                // The slot may also have moved back while this node was down, so it must not simply take it.
+                probe::mark(Mark::SuccessorImportsAgain);
+                self.end_offer(slot, offer);
             } else if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
                 self.take_offer(slot, now);
             }
@@ -151,14 +161,22 @@ impl Cluster {
         let is_over = |offer: &Offer| self.has_lapsed(offer.since) && !self.may_be_replaced();
         let lapsed = self.slots.offers.iter().filter(|(_, offer)| is_over(offer));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
-            self.slots.offers.remove(&slot);
-            self.offers_changed();
-            let is_source = |owner| self.same_shard(owner, offer.from) && !self.same_shard(owner, self.me);
-            // The master has not run SETSLOT NODE after all, so it still imports the slot.
-            if offer.is_final && self.slots.owner(slot).is_some_and(is_source) {
-                self.slots.importing.insert(slot, offer.from);
-                self.save_later(false);
-            }
+            self.end_offer(slot, offer);
+        }
+    }
+
+    /// Whether the master has not run SETSLOT NODE after all, so that it still imports `slot`.
+    fn is_import_open(&self, slot: Slot, offer: Offer) -> bool {
+        let is_source = |owner| self.same_shard(owner, offer.from) && !self.same_shard(owner, self.me);
+        offer.is_final && self.slots.owner(slot).is_some_and(is_source)
+    }
+
+    fn end_offer(&mut self, slot: Slot, offer: Offer) {
+        self.slots.offers.remove(&slot);
+        self.offers_changed();
+        if self.is_import_open(slot, offer) {
+            self.slots.importing.insert(slot, offer.from);
+            self.save_later(false);
         }
     }
 

@@ -1,10 +1,10 @@
 //! The source of a move does not write again while a node of the target's shard could still take the slot.
 
 use base::Slot;
-use cluster::{Cluster, MoveNote};
+use cluster::{Cluster, Config, MoveNote, SetSlot};
 
-use crate::kit::Net;
-use crate::moves::{first_slot, is_served_by};
+use crate::kit::{Net, config};
+use crate::moves::{first_slot, has_deleted, is_served_by};
 use crate::moves_and_failovers::{SOURCE_REPLICA, TARGET_REPLICA, prepared, tell};
 use crate::siblings::process;
 
@@ -75,5 +75,32 @@ fn a_grant_that_a_sibling_has_declined_must_lapse_if_that_has_a_replica() {
         net.with(0, |node, now| assert!(!node.grant_slots(&slot, target, now)));
         net.with(0, |node, now| assert_eq!(node.grant_declined(slot[0], now), has_replica));
         assert_eq!(net.nodes[0].is_granted_until_lapse(slot[0]), has_replica);
+    }
+}
+
+#[test]
+fn a_replica_that_restarts_with_the_keys_of_a_migrate_imports_their_slot_again() {
+    for is_promoted in [true, false] {
+        let mut net = Net::cluster(5, 5);
+        let ([slot], source, target) = (first_slot(&net, 0), net.id(0), net.id(2));
+        let config = Config { syncs_set_slot: true, ..config(TARGET_REPLICA) };
+        net.with(TARGET_REPLICA, |node, now| {
+            node.set_config(config, now);
+            node.set_slot(slot, SetSlot::Importing(source), 0, true, now).unwrap();
+            node.set_slot(slot, SetSlot::Node(target), 0, true, now).unwrap();
+        });
+        // The source still claims the slot, and with a greater epoch.
+        net.command(0, "bumpepoch").unwrap();
+        net.kill(TARGET_REPLICA);
+        net.restart(TARGET_REPLICA);
+        net.with(TARGET_REPLICA, |node, now| node.log_loaded(true, now));
+        net.advance(500);
+        if is_promoted {
+            net.kill(2);
+        }
+        net.advance(20_000);
+        let node = &net.nodes[TARGET_REPLICA];
+        assert_eq!((node.myself().is_master(), node.importing_from(slot).is_some()), (is_promoted, true));
+        assert!(!has_deleted(&net, TARGET_REPLICA, slot));
     }
 }
