@@ -423,7 +423,7 @@ fn stored_offers_and_grants_are_read() {
         "{me} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99\n\
          {source} 127.0.0.1:7001@17001 master - 0 0 1 connected 100-16383\n\
          vars currentEpoch 2 lastVoteEpoch 0 slotsOnceGranted 90-109 offeredSlots {source}:100-101,200-200 \
-         predecessor {source}:2 slotsKeptOpen 300-300 requestedSlots {source}:7:5-5\n"
+         predecessor {source}:2 slotsKeptOpen 300-300 requestedSlots {source}:7:5-5 finalOffers 200-200\n"
     );
     let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
     assert_eq!(
@@ -432,6 +432,7 @@ fn stored_offers_and_grants_are_read() {
     );
     assert!(node.nodes_conf().contains(" slotsOnceGranted 90-99 "), "it owns only these");
     assert!(node.nodes_conf().contains(&format!(" predecessor {source}:2 ")));
+    assert!(node.nodes_conf().contains(" finalOffers 200-200 "));
     assert!(node.importing_from(Slot::new(300).unwrap()).is_some());
     assert!(node.requested_slots()[&(source.parse().unwrap(), 7)].iter().eq(Slot::new(5)));
 }
