@@ -80,12 +80,15 @@ impl Client {
         for (request, answer) in requests.iter().zip(&answers) {
             if let (Answer::Ask(node), false) = (answer, matches!(request.operation, Operation::Watched(_))) {
                 // An ASK holds for one move. A node that imports the slot again takes a write for a key that it lacks, and
-                // MIGRATE with REPLACE then overwrites that. After a crash of the source, the move begins anew.
+                // MIGRATE with REPLACE then overwrites that. After a crash of the source, or a move back, the move begins anew.
                 let is_current = || {
                     let history = self.world.history.borrow();
-                    let mut later = history.moves[moves..].iter().filter(|moved| moved.is_key_by_key);
-                    let is_repeated = source.exit().is_some() && self.world.imports.get() > imports;
-                    !is_repeated && !later.any(|moved| contains(&moved.slots, self.slot(request.record)))
+                    let slot = self.slot(request.record);
+                    let mut later =
+                        history.moves[moves..].iter().filter(|moved| contains(&moved.slots, slot));
+                    let is_repeated = self.world.imports.get() > imports;
+                    !(is_repeated && source.exit().is_some()
+                        || later.any(|moved| moved.is_key_by_key || is_repeated))
                 };
                 self.send_after(*node, "ASKING", *request, is_current).await;
             }
