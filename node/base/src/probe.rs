@@ -443,6 +443,8 @@ marks! {
     SuccessorTakesOffer,
     /// A promoted replica that has restarted imports a slot again, whose keys MIGRATE had brought.
     SuccessorImportsAgain,
+    /// A restarted master refuses to remove a member that is running and may have newer data.
+    AwaitedMemberStays,
     /// A promoted replica deletes the keys of an import that its master did not finish.
     SuccessorDeletesImportedKeys,
     /// `slot-balance` moves slots.

@@ -63,6 +63,8 @@ pub enum CommandError {
     ForgetMyself,
     /// FORGET of this node's master.
     ForgetMyMaster,
+    /// GROUP REMOVE of a running member that a restarted master waits for.
+    AwaitedMember,
     /// REPLICATE of this node.
     ReplicateMyself,
     /// REPLICATE of a replica.
@@ -139,6 +141,9 @@ impl fmt::Display for CommandError {
             E::BadBusPort(text) => write!(f, "ERR Invalid bus port specified: {text}"),
             E::BadAddress(ip, port) => write!(f, "ERR Invalid node address specified: {ip}:{port}"),
             E::ForgetMyself => f.write_str("ERR I tried hard but I can't forget myself..."),
+            E::AwaitedMember => {
+                f.write_str("TRYAGAIN This master has restarted, and that member may have newer data")
+            }
             E::ForgetMyMaster => f.write_str("ERR Can't forget my master!"),
             E::ReplicateMyself => f.write_str("ERR Can't replicate myself"),
             E::ReplicateReplica => f.write_str("ERR I can only replicate a master, not a replica."),

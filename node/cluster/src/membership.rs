@@ -1,6 +1,7 @@
 //! Commands that change cluster membership and replication: FORGET, RESET, REPLICATE.
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::command_error::CommandError;
 use crate::effects::Effect;
@@ -24,6 +25,10 @@ impl Cluster {
             return Err(CommandError::ForgetMyMaster);
         }
         let id = self.nodes[node].id;
+        if self.config.is_group && self.may_soon_take_over(&self.nodes[node], now) {
+            probe::mark(Mark::AwaitedMemberStays);
+            return Err(CommandError::AwaitedMember);
+        }
         if self.config.is_group {
             self.dismiss(id, now);
         } else {

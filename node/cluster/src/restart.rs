@@ -91,6 +91,12 @@ impl Cluster {
         self.restart.is_some()
     }
 
+    /// Whether `node` is running, and may be the replica that has such data.
+    pub(crate) fn may_soon_take_over(&self, node: &Node, now: u64) -> bool {
+        let is_running = node.offset_received != 0 && !node.is_unreachable() && self.can_be_asked(node, now);
+        is_running && self.restart.as_ref().is_some_and(|restart| !restart.declined.contains(&node.id))
+    }
+
     /// Whether this node is such a master, or a synchronous replica that has not caught up since it lost data.
     pub fn may_lack_writes(&self) -> bool {
         let is_behind = self.myself().is_replica() && self.in_sync.is_whole != Some(true);
