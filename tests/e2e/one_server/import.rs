@@ -140,6 +140,35 @@ fn a_paused_replica_keeps_the_last_writes_of_a_master_that_has_ended() {
 }
 
 #[test]
+fn a_promotion_applies_the_writes_that_have_arrived() {
+    let source = standalone_peer("VALKEY_SERVER", &["--repl-diskless-sync-delay", "0"]);
+    let (server, mut writer) =
+        (Server::start(2, &["--busy-reply-threshold", "10"]), Client::connect(source.port));
+    let (mut client, mut other) = (server.client(), server.client());
+    let follow = format!("REPLICAOF 127.0.0.1 {}", source.port);
+    // The second is the form of Sentinel.
+    for promotion in ["REPLICAOF NO ONE\r\n", "MULTI\r\nSLAVEOF NO ONE\r\nEXEC\r\n"] {
+        expect(&mut client, &follow, "+OK");
+        expect(&mut writer, AWAIT_STREAM, ":1");
+        client.send(format!("EVAL_RO \"while true do end\" 0\r\n{promotion}").as_bytes());
+        wait_until("it is busy", || other.line("GET a").text().starts_with("BUSY"));
+        // The second write stays in the socket.
+        expect(&mut writer, "SET a 2;WAIT 1 50;INCR a;WAIT 1 50", ":0");
+        expect(&mut other, "SCRIPT KILL", "+OK");
+        assert!(matches!(client.read(), Some(Value::Error(_))));
+        promotion.lines().for_each(|_| assert!(!matches!(client.read(), None | Some(Value::Error(_)))));
+        expect(&mut client, "INCR a", ":4");
+        wait_until("it has left", || writer.info("connected_slaves") == "0");
+    }
+    // A pause holds the stream back for any time, but not the promotion.
+    expect(&mut client, &follow, "+OK");
+    expect(&mut writer, AWAIT_STREAM, ":1");
+    expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
+    expect(&mut writer, "SET a 2;WAIT 1 50", ":0");
+    expect(&mut client, "REPLICAOF NO ONE", "+OK");
+}
+
+#[test]
 fn a_replica_that_has_stalled_reads_its_socket_before_it_times_out() {
     let options = ["--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1"];
     let source = standalone_peer("VALKEY_SERVER", &options);

@@ -14,14 +14,11 @@ use crate::core::Core;
 use crate::group::drive::{member, update_facts};
 use crate::group::member::Duty;
 use crate::ingress::follow::{self, is_any_core_busy, with_cores};
-use crate::replication::process::Failover;
+use crate::replication::process::{Failover, Shared};
 use crate::replication::{self, Joining};
 
 /// A handover waits for the requests that have begun for this part of its timeout.
 const DRAIN_PARTS: u32 = 50;
-
-/// How long an elected member waits for the stream that it has received. A pause can hold that back for any time.
-const CATCH_UP: Duration = Duration::from_millis(500);
 
 /// The duty and the pause that the cores should have, unless they have them.
 fn due(core: &Core) -> Option<(Duty, bool)> {
@@ -39,17 +36,16 @@ fn due(core: &Core) -> Option<(Duty, bool)> {
 pub(super) fn begin_if_due(core: &mut Core) {
     if due(core).is_some() && !std::mem::replace(&mut member(core).is_switching, true) {
         core.spawn(async |core| {
-            let (mut drain, mut catch_up) = (None, None);
-            with_cores(&core, |core| switch(core, &mut drain, &mut catch_up)).await;
+            let mut drain = None;
+            with_cores(&core, |core| switch(core, &mut drain)).await;
             let core = &mut *core.borrow_mut();
             (member(core).is_switching, member(core).has_news) = (false, true);
         });
     }
 }
 
-/// Returns `None` if some core is not ready. `drain` is until when it waits for the requests that have begun, and
-/// `catch_up` until when for the stream.
-fn switch(core: &mut Core, drain: &mut Option<Instant>, catch_up: &mut Option<Instant>) -> Option<()> {
+/// Returns `None` if some core is not ready. `drain` is until when it waits for the requests that have begun.
+fn switch(core: &mut Core, drain: &mut Option<Instant>) -> Option<()> {
     let Some((duty, is_paused)) = due(core) else { return Some(()) };
     let is_shut = |core: &mut Core| core.group.refuses_keys() && replication::has_settled_replies(core);
     let changes_role = duty.leads() != member(core).duty.leads();
@@ -60,8 +56,7 @@ fn switch(core: &mut Core, drain: &mut Option<Instant>, catch_up: &mut Option<In
     let is_elected = matches!(member(core).duty, Duty::Follow(_))
         && !matches!(duty, Duty::Follow(_))
         && member(core).cluster.myself().is_master();
-    let is_behind = is_elected && core.shared.replication.with(|shared| shared.is_behind_stream());
-    if is_behind && Instant::now() < *catch_up.get_or_insert(Instant::now() + CATCH_UP) {
+    if is_elected && core.shared.replication.with(Shared::delays_promotion) {
         return None;
     }
     // The pause would catch a request between two cores, which can then neither run nor go to the next master.

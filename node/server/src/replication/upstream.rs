@@ -114,7 +114,7 @@ impl MasterReport {
 impl Source {
     /// A master to which there has been no link yet.
     pub fn new(address: Address) -> Source {
-        Source { id: random_u64(), master: MasterReport::new(address), socket: None }
+        Source { id: random_u64(), master: MasterReport::new(address), socket: None, delays: 0 }
     }
 
     /// Whether the kernel has bytes of the master that are still to be read.

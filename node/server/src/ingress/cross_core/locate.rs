@@ -21,6 +21,7 @@ use crate::exec::admission;
 use crate::ingress::cross_core::keys::{keys_of, slot_of};
 use crate::ingress::cross_core::scan;
 use crate::ingress::fan_out::plan_of;
+use crate::ingress::follow::admit_promotion;
 use crate::mesh::sized_message::{Parcel, first_error};
 use crate::migration;
 use crate::process::CoreState;
@@ -160,7 +161,9 @@ pub fn admit_across_cores(
         || command.is_definition()
         || counts_moving_keys(&core.env, command)
     {
-        return ask_cores(core, &core.all_cores(), question, ask);
+        ask_cores(core, &core.all_cores(), question, ask)?;
+        let promotes = matches!(command.run, Run::Server(Replicaof | Slaveof)) && args.is(2, "one");
+        return if promotes && demand.may_wait { admit_promotion(core) } else { Ok(()) };
     }
     if may_roam(core)
         && (command.is_script() || command.has_patterns(args) && demand.may_wait)

@@ -27,6 +27,7 @@ pub(super) use install::install_unlogged;
 use runtime::executor;
 use runtime::log::notice;
 
+use crate::command::Obstacle;
 use crate::core::Core;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
 use crate::scripts::{BUSY_SCRIPT, DEMOTED};
@@ -65,6 +66,18 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
     }
     switch_master(core, address);
     Ok(())
+}
+
+/// With all cores held: postpones REPLICAOF NO ONE while writes of the master have arrived that it would drop.
+pub(super) fn admit_promotion(core: &Core) -> Result<(), Obstacle> {
+    if !shared(core, Shared::delays_promotion) {
+        return Ok(());
+    }
+    core.spawn(async |core| {
+        executor::sleep(RETRY).await;
+        core.borrow_mut().clients.resume_postponed();
+    });
+    Err(Obstacle::Later)
 }
 
 fn shared<R>(core: &Core, work: impl FnOnce(&mut Shared) -> R) -> R {

@@ -35,6 +35,9 @@ use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
 /// The steps in which the cores learn the size of the backlog, so that not every write changes it.
 const MEMORY_STEP: u64 = 4096;
 
+/// How often a promotion gives way to the stream, which a pause can hold back for any time. A time limit could pass in a stall.
+const DELAYS_MAX: u32 = 50;
+
 /// A host and a port.
 pub type Address = (String, u16);
 
@@ -83,6 +86,8 @@ pub struct Source {
     pub master: MasterReport,
     /// The connection, so that any core can close it.
     pub socket: Option<Socket>,
+    /// How often in a row a promotion has found the stream not applied.
+    pub(super) delays: u32,
 }
 
 impl Source {
@@ -153,11 +158,10 @@ pub struct ProcessReplication {
 impl ProcessReplication {
     /// For a process that starts with `config`.
     pub fn new(config: &Config, cores: usize) -> ProcessReplication {
-        let source = config.master_address().filter(|_| !config.is_replicated()).map(|address| Source {
-            id: 0,
-            master: MasterReport::new(address),
-            socket: None,
-        });
+        let source = config
+            .master_address()
+            .filter(|_| !config.is_replicated())
+            .map(|address| Source { id: 0, ..Source::new(address) });
         let (stream, waiting_cores) = (Stream::new(Scope::Process, 0), Vec::with_capacity(cores));
         ProcessReplication {
             cores: cores as u64,
@@ -366,9 +370,13 @@ impl Shared {
         self.source.as_ref().map(|source| source.master.clone())
     }
 
-    /// Whether a part of the master's stream has arrived and is not applied yet.
-    pub fn is_behind_stream(&self) -> bool {
-        self.source.as_ref().is_some_and(|source| source.master.unapplied > 0 || source.has_input())
+    /// Whether a promotion must be tried again later, because a part of the stream has arrived and is not applied yet.
+    pub fn delays_promotion(&mut self) -> bool {
+        self.source.as_mut().is_some_and(|source| {
+            let is_behind = source.master.unapplied > 0 || source.has_input();
+            source.delays = if is_behind { source.delays.saturating_add(1) } else { 0 };
+            (1..=DELAYS_MAX).contains(&source.delays)
+        })
     }
 
     /// The master, unless another has replaced the one with this `id`.
