@@ -89,14 +89,42 @@ fn a_power_failure_keeps_no_write_whose_cause_it_has_taken() {
     assert_eq!(pair.ask("MGET a b"), "*[null, old]");
 }
 
-#[test]
-fn short_marks_keep_the_order_of_writes_on_many_cores() {
+fn count(pair: &Pair, keys: &[String]) -> String {
+    pair.ask(&format!("EXISTS {}", keys.join(" ")))
+}
+
+/// A server with so many `cores`, and keys for all of them that do not exist yet.
+fn with_cores(cores: u16) -> (Pair, Vec<String>) {
     let ingress = free_ports(1);
     let options = format!("--bootstrap yes --appendonly yes --appendfsync no --ingress-port {ingress}");
-    let mut pair = Pair { process: ringmaster(8, &Vec::from_iter(options.split(' '))), ingress };
+    let pair = Pair { process: ringmaster(cores, &Vec::from_iter(options.split(' '))), ingress };
     let keys = Vec::from_iter((100..300).map(|i| format!("key{i}")));
-    let count = |pair: &Pair, keys: &[String]| pair.ask(&format!("EXISTS {}", keys.join(" ")));
     wait_until("all cores serve", || count(&pair, &keys) == ":0");
+    (pair, keys)
+}
+
+#[test]
+fn the_shares_of_wide_transactions_do_not_all_name_each_other() {
+    let (mut pair, keys) = with_cores(16);
+    for round in 0..40 {
+        pair.ask(&format!("MSET {}", keys.iter().map(|key| format!("{key} v{round} ")).collect::<String>()));
+    }
+    pair.process.kill();
+    let logs = String::from_iter((0..16).map(|core| pair.log(core)));
+    let bytes: usize = logs.lines().filter(|line| line.starts_with("#A")).map(str::len).sum();
+    assert!(bytes < 40 * 16 * 14, "{bytes}");
+    // Some mark still shows that each share was written.
+    pair.cut_at(5, "v38");
+    assert_names(&pair.refusal(&[]), &["Core 5", "truncated or older"]);
+    pair.reboot();
+    pair.restart(&[]);
+    wait_until("all cores serve", || count(&pair, &keys) == ":200");
+    assert_eq!(pair.ask(&format!("MGET {}", keys.join(" "))).matches("v37").count(), 200);
+}
+
+#[test]
+fn short_marks_keep_the_order_of_writes_on_many_cores() {
+    let (mut pair, keys) = with_cores(8);
     keys.iter().for_each(|key| drop(pair.ask(&format!("INCR {key}"))));
     pair.process.kill();
     let logs = Vec::from_iter((0..8).map(|core| pair.log(core)));

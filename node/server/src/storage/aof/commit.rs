@@ -121,7 +121,7 @@ pub fn commit_aof(core: &mut Core, ring: &mut ClientRing, offset: u64) -> bool {
 /// Tells the siblings how far this AOF has got, and the replies which transactions they must wait for.
 fn publish_progress(core: &mut Core) {
     let (is_always, ended) = (fsync_policy(core) == AppendFsync::Always, core.aof.position);
-    let error = core.aof.own_error();
+    let (error, is_in_manifest) = (core.aof.own_error(), core.aof.state == State::On);
     let Aof { links: Some(links), writer, .. } = &mut core.aof else { return };
     let (appended, written, synced) = writer
         .as_ref()
@@ -132,6 +132,7 @@ fn publish_progress(core: &mut Core) {
         synced,
         stored: if is_always { synced } else { written },
         error,
+        is_in_manifest,
     });
     if audience.all {
         core.env.process().wake_cores();

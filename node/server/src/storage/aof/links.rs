@@ -29,7 +29,7 @@ use crate::storage::aof::writer::Writer;
 const ROUND_INTERVAL_MS: u64 = 1000;
 
 /// The positions of a core's AOF at the end of an iteration.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Default, Clone, Copy)]
 pub(super) struct Positions {
     pub appended: u64,
     pub written: u64,
@@ -37,6 +37,8 @@ pub(super) struct Positions {
     /// One of the last two, by the fsync policy.
     pub stored: u64,
     pub error: Option<i32>,
+    /// A start would read the current file.
+    pub is_in_manifest: bool,
 }
 
 /// Who must hear of what a core has published.
@@ -66,6 +68,8 @@ pub(super) struct Links {
     unstored: VecDeque<(Ticket, u64)>,
     /// The transactions that this core waits for, each with the position at which its share begins.
     unsettled: VecDeque<(u64, u64)>,
+    /// Room for what [`AofProgress::merge`] tells of the shares of others.
+    ends: Vec<u64>,
     /// How many have left `unsettled`.
     merged: u64,
     /// The number of the last transaction, and of the last while the AOF was on.
@@ -94,6 +98,7 @@ impl Links {
             share: None,
             unstored: VecDeque::new(),
             unsettled: VecDeque::new(),
+            ends: Vec::new(),
             merged: 0,
             sealed: 0,
             logged: 0,
@@ -271,7 +276,7 @@ impl Links {
 
     /// Tells the siblings how far this core has got, and finds out how far it is settled.
     pub fn publish(&mut self, positions: Positions) -> Audience {
-        let Positions { appended, written, synced, stored, error } = positions;
+        let Positions { appended, written, synced, stored, error, is_in_manifest } = positions;
         let (mut audience, board) = (Audience::default(), &self.progress.boards()[usize::from(self.core)]);
         let update =
             |atomic: &AtomicU64, value| (atomic.load(SeqCst) != value).then(|| atomic.store(value, SeqCst));
@@ -284,9 +289,10 @@ impl Links {
         update(&board.written, written);
         audience.all |= update(&board.synced, synced).is_some() && self.progress.end_round();
         let count = self.unstored.partition_point(|(_, position)| *position <= stored);
+        self.ends.clear();
         if count > 0 {
-            audience.waiting =
-                self.progress.merge(self.core, self.unstored.drain(..count).map(|(ticket, _)| ticket));
+            self.ends.resize(self.progress.boards().len(), 0);
+            audience.waiting = self.progress.merge(self.core, self.unstored.drain(..count), &mut self.ends);
         }
         if !self.unsettled.is_empty() {
             // Before the look, so that a sibling which stores its share afterwards sees it.
@@ -306,7 +312,7 @@ impl Links {
         self.settled =
             self.settled.max(self.unsettled.front().map_or(stored, |(_, position)| stored.min(*position)));
         update(&board.settled, self.settled);
-        self.order.cover(self.progress.boards(), self.settled);
+        self.order.cover(self.progress.boards(), self.settled, if is_in_manifest { &self.ends } else { &[] });
         audience
     }
 
@@ -386,7 +392,7 @@ mod tests {
             );
             let end = writer.as_ref().map_or(*ended, Writer::appended);
             let audience =
-                links.publish(Positions { appended: end, written: end, synced: 0, stored: end, error: None });
+                links.publish(Positions { appended: end, written: end, stored: end, ..Positions::default() });
             (audience.waiting.to_vec(), links.awaited().is_some())
         };
         assert_eq!(run(1, 1, &[0, 1]), (vec![], true));

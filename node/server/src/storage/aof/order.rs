@@ -1,7 +1,8 @@
 //! Finds the few positions that a write must name in order to come after all that the cores have settled.
 //!
 //! Once a write is settled, it stands for the positions that it has named: a start that lacks one of them cuts that write,
-//! and then all that name it. So a mark lists only writes that ran side by side, however many cores there are.
+//! and then all that name it. In the same way, one share of a transaction stands for the others. So a mark lists only
+//! writes that ran side by side, however many cores there are.
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::SeqCst;
@@ -38,7 +39,10 @@ impl Order {
         self.covered.extend(boards.iter().map(|board| board.covered.load(SeqCst)));
         let steps = (0..).zip(boards).filter(|(core, _)| *core != self.core).filter_map(|(core, board)| {
             let (settled, named) = (board.settled.load(SeqCst), &mut self.named[usize::from(core)]);
-            (settled > self.covered[usize::from(core)].max(*named)).then(|| {
+            // One mark names a share in any case. Otherwise a file that was shortened would look like a torn transaction.
+            let is_first =
+                || board.named.load(SeqCst) < settled && board.named.fetch_max(settled, SeqCst) < settled;
+            (settled > *named && (is_first() || settled > self.covered[usize::from(core)])).then(|| {
                 self.unsettled.extend(position.map(|own| (own, core, settled)));
                 (core, settled - std::mem::replace(named, settled))
             })
@@ -46,11 +50,12 @@ impl Order {
         Relation::After.write(out, steps);
     }
 
-    /// Call this after publishing that this core has `settled` a position.
-    pub fn cover(&mut self, boards: &[Board], settled: u64) {
-        for (_, core, position) in
-            self.unsettled.drain(..self.unsettled.partition_point(|(own, ..)| *own < settled))
-        {
+    /// Call this after publishing that this core has `settled` a position. That includes its part of some transactions, whose
+    /// other shares have these `ends`, by their core.
+    pub fn cover(&mut self, boards: &[Board], settled: u64, ends: &[u64]) {
+        let shares = (0..).zip(ends.iter().copied()).filter(|(_, end)| *end > 0);
+        let named = self.unsettled.drain(..self.unsettled.partition_point(|(own, ..)| *own < settled));
+        for (core, position) in named.map(|(_, core, position)| (core, position)).chain(shares) {
             boards[usize::from(core)].covered.fetch_max(position, SeqCst);
         }
     }
@@ -69,7 +74,7 @@ mod tests {
             let (mut order, mut line) = (Order::new(core, 5), Vec::new());
             order.write_mark(&boards, Some(0), &mut line);
             boards[usize::from(core)].settled.store(settled, SeqCst);
-            order.cover(&boards, settled);
+            order.cover(&boards, settled, &[]);
             Mark::parse(&line).unwrap()
         };
         write(0, 10);

@@ -34,6 +34,8 @@ pub(super) struct Board {
     pub(super) durable: AtomicU64,
     /// The greatest of its positions that a settled write of a sibling comes after (`order`).
     pub(super) covered: AtomicU64,
+    /// The greatest of its positions that the mark of any sibling has named.
+    pub(super) named: AtomicU64,
     /// How many of its shares have left the merge.
     pub(super) merged: AtomicU64,
     /// The `errno` of a write or an fsync that has failed and is not made up for; otherwise 0.
@@ -66,8 +68,8 @@ pub struct AofProgress {
     run: AtomicU64,
     /// The settled positions that the round in progress makes safe.
     round: Mutex<Box<[u64]>>,
-    /// The stored shares that wait for others.
-    merge: Mutex<Merge<()>>,
+    /// The ends of the stored shares that wait for others.
+    merge: Mutex<Merge<u64>>,
     /// The number of cores that append their commands.
     pub(super) writers: AtomicU64,
     pub(super) replacement: Replacement,
@@ -155,13 +157,23 @@ impl AofProgress {
         self.announce();
     }
 
-    /// Notes that `core` has stored its shares of `tickets`. Returns the siblings that must be woken up.
-    pub(super) fn merge(&self, core: u16, tickets: impl Iterator<Item = Ticket>) -> Cores {
+    /// Notes that `core` has stored its shares of `tickets`, each up to a position. Returns the siblings that must be woken
+    /// up. If it is the last to store one, the ends of the other shares are put into `ends`, by their core.
+    pub(super) fn merge(
+        &self,
+        core: u16,
+        tickets: impl Iterator<Item = (Ticket, u64)>,
+        ends: &mut [u64],
+    ) -> Cores {
         let (mut merge, mut waiting) =
             (self.merge.lock().unwrap_or_else(PoisonError::into_inner), CoreSet::default());
-        for ticket in tickets {
-            let emit = |shares: &mut [(u16, ())]| {
-                for (owner, ()) in shares {
+        for (ticket, end) in tickets {
+            let emit = |shares: &mut [(u16, u64)]| {
+                let is_own = shares.iter().any(|(owner, _)| *owner == core);
+                for (owner, end) in shares {
+                    if is_own && *owner != core {
+                        ends[usize::from(*owner)] = *end;
+                    }
                     let board = &self.boards[usize::from(*owner)];
                     board.merged.fetch_add(1, SeqCst);
                     if board.is_waiting.swap(false, SeqCst) && *owner != core {
@@ -170,7 +182,7 @@ impl AofProgress {
                 }
             };
             // Another core may be the one to free it.
-            allocator::uncounted(|| merge.push(core, Tie::With(ticket.clone()), (), emit));
+            allocator::uncounted(|| merge.push(core, Tie::With(ticket.clone()), end, emit));
         }
         (0..self.boards.len() as u16).filter(|core| waiting.contains(*core)).collect()
     }
