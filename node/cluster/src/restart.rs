@@ -91,9 +91,13 @@ impl Cluster {
         self.restart.is_some()
     }
 
-    /// Whether `node` is running, and may be the replica that has such data.
+    /// Whether `node` is running or has had no time to show it, and may be the replica that has such data.
     pub(crate) fn may_soon_take_over(&self, node: &Node, now: u64) -> bool {
-        let is_running = node.offset_received != 0 && !node.is_unreachable() && self.can_be_asked(node, now);
+        let is_running = if node.offset_received == 0 {
+            now < self.myself().created + WRITABLE_DELAY_MS
+        } else {
+            !node.is_unreachable() && self.can_be_asked(node, now)
+        };
         is_running && self.restart.as_ref().is_some_and(|restart| !restart.declined.contains(&node.id))
     }
 

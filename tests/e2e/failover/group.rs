@@ -451,6 +451,18 @@ fn a_master_is_elected_again_before_it_goes_on_without_a_candidate_that_may_have
 }
 
 #[test]
+fn a_restarted_master_gives_a_member_time_to_answer_before_it_is_removed() {
+    let [mut master, replica, _witness] = trio("");
+    let (removal, start) = (format!("GROUP REMOVE {}", replica.id()), std::time::Instant::now());
+    master.expect("INCR a", ":1");
+    replica.process.freeze();
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    wait_until("it is removed", || login(master.process.port).line(&removal).to_string() == "+OK");
+    assert!(start.elapsed().as_secs() >= 2);
+}
+
+#[test]
 fn a_master_can_remove_all_others_at_once() {
     let [master, replica, witness] = trio("");
     master.order(&format!("GROUP REMOVE {};GROUP REMOVE {}", replica.id(), witness.id()), "+OK");
