@@ -11,7 +11,7 @@ use crate::ingress::follow;
 use crate::replication::OTHER_MASTER;
 use crate::replication::accept::{accept_replica, take_acknowledgement};
 use crate::replication::info::role_report;
-use crate::replication::process::{Address, FailoverPlan, has_replica_core, has_slots};
+use crate::replication::process::{Address, FailoverPlan, Shared, has_replica_core, has_slots};
 use crate::replication::replicas::Readiness;
 use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits, wait_for_replicas};
 
@@ -44,6 +44,8 @@ pub fn replicaof(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     let is_no_one = call.args.is(1, "no") && call.args.is(2, "one");
     let address = if is_no_one { None } else { Some(address(call, 1)?) };
+    // If this one is refused, the next promotion waits in full.
+    core.shared.replication.with(Shared::forget_delays);
     if core.env.config().is_replicated() {
         return group::handlers::set_source(core, address).map(|()| call.client.reply_mut().ok());
     }

@@ -114,7 +114,8 @@ impl MasterReport {
 impl Source {
     /// A master to which there has been no link yet.
     pub fn new(address: Address) -> Source {
-        Source { id: random_u64(), master: MasterReport::new(address), socket: None, delays: 0 }
+        let master = MasterReport::new(address);
+        Source { id: random_u64(), master, socket: None, is_applying: false, delays: 0 }
     }
 
     /// Whether the kernel has bytes of the master that are still to be read.
@@ -128,6 +129,7 @@ impl Source {
     /// Notes that the link is down, and returns what it was.
     pub(super) fn close(&mut self) -> Link {
         self.disconnect();
+        self.is_applying = false;
         if self.master.link.is_up() {
             // A loss may be noticed late, so the age of the data counts from the last bytes received.
             (self.master.down_since_ms, self.master.unapplied) = (self.master.heard_ms, 0);

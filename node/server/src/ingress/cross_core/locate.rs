@@ -162,7 +162,8 @@ pub fn admit_across_cores(
         || counts_moving_keys(&core.env, command)
     {
         ask_cores(core, &core.all_cores(), question, ask)?;
-        let promotes = matches!(command.run, Run::Server(Replicaof | Slaveof)) && args.is(2, "one");
+        let promotes =
+            matches!(command.run, Run::Server(Replicaof | Slaveof)) && args.is(1, "no") && args.is(2, "one");
         return if promotes && demand.may_wait { admit_promotion(core) } else { Ok(()) };
     }
     if may_roam(core)

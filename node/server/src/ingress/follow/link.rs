@@ -124,11 +124,14 @@ fn greeting(core: &Core) -> ReplicaInfo {
 async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -> Result<Infallible, Ended> {
     let (core, mut acks, mut last_writer) = (task.core(), Acks::default(), None);
     let mut commands = Commands::new(shared(&core.borrow(), |shared| shared.db()));
-    let note_rest = |bytes: u64| task.with_source(|source| source.master.unapplied = bytes);
+    let note_rest = |commands: &Commands, is_applying: bool| {
+        task.with_source(|it| (it.master.unapplied, it.is_applying) = (commands.unapplied(), is_applying))
+    };
     task.report(Link::Following)?;
     loop {
-        note_rest(commands.unapplied() + connection.received().len() as u64)?;
+        note_rest(&commands, true)?;
         parse(&mut core.borrow_mut(), &mut commands, connection.received());
+        note_rest(&commands, !commands.complete_bytes().0.is_empty())?;
         while let (bytes @ [_, ..], db) = commands.complete_bytes() {
             let mut failure = None;
             let run = |core: &mut Core| {
@@ -146,7 +149,7 @@ async fn receive_commands(task: &LinkTask<'_>, mut connection: Connection<'_>) -
             }
             outcome?;
             let has_more = commands.remove_complete();
-            note_rest(commands.unapplied())?;
+            note_rest(&commands, !commands.complete_bytes().0.is_empty())?;
             if has_more {
                 executor::yield_now().await;
             }

@@ -86,6 +86,8 @@ pub struct Source {
     pub master: MasterReport,
     /// The connection, so that any core can close it.
     pub socket: Option<Socket>,
+    /// The link may have whole commands to apply. The rest of a torn one may never come.
+    pub is_applying: bool,
     /// How often in a row a promotion has found the stream not applied.
     pub(super) delays: u32,
 }
@@ -373,10 +375,14 @@ impl Shared {
     /// Whether a promotion must be tried again later, because a part of the stream has arrived and is not applied yet.
     pub fn delays_promotion(&mut self) -> bool {
         self.source.as_mut().is_some_and(|source| {
-            let is_behind = source.master.unapplied > 0 || source.has_input();
+            let is_behind = source.is_applying || source.has_input();
             source.delays = if is_behind { source.delays.saturating_add(1) } else { 0 };
             (1..=DELAYS_MAX).contains(&source.delays)
         })
+    }
+
+    pub fn forget_delays(&mut self) {
+        self.source.iter_mut().for_each(|source| source.delays = 0);
     }
 
     /// The master, unless another has replaced the one with this `id`.
