@@ -71,21 +71,32 @@ pub fn recover(members: &[Member<'_>], trust: Trust) -> Result<Vec<Option<Place>
         }
     }
     let mut cuts: Vec<Option<Place>> = runs.iter().map(|run| run.and_then(|run| run.gap)).collect();
+    // For each log that is cut, the one whose lack of so many bytes has led to it.
+    let mut causes: Vec<Option<(u16, u64)>> = vec![None; runs.len()];
     let mut is_stable = false;
     while !std::mem::replace(&mut is_stable, true) {
         for (core, run) in present().map(|(core, run): (u16, _)| (usize::from(core), run)) {
             let mut kept = run.needs.iter().take_while(|need| cuts[core].is_none_or(|cut| need.place < cut));
-            let is_unmet = |(core, needed)| missing(&ends, core, needed).is_some();
-            if let Some(need) = kept.find(|need| need.each().any(is_unmet)) {
+            let unmet = |(core, needed)| Some((core, missing(&ends, core, needed)?));
+            if let Some((need, lack)) = kept.find_map(|need| Some((need, need.each().find_map(unmet)?))) {
+                causes[core] = causes[usize::from(lack.0)].or(Some(lack));
                 (cuts[core], ends[core], is_stable) = (Some(need.place), need.reached, false);
             }
         }
     }
     let mut fixed = present().flat_map(|(_, run)| run.greatest(Relation::Fixed));
-    match fixed.find(|(core, position)| missing(&ends, *core, *position).is_some()) {
-        Some((core, _)) => Err(Mismatch::Fixed { core }),
-        None => Ok(cuts),
+    if let Some((core, _)) = fixed.find(|(core, position)| missing(&ends, *core, *position).is_some()) {
+        return Err(Mismatch::Fixed { core });
     }
+    // A history forgets the needs that are safe, so no cut could follow them.
+    for (witness, run) in present().filter(|_| trust != Trust::Rewind) {
+        let lost = run.greatest(Relation::Safe).filter(|(core, safe)| missing(&ends, *core, *safe).is_some());
+        let mut causes = lost.filter_map(|(core, _)| causes[usize::from(core)]);
+        if let Some((core, bytes)) = causes.find(|(core, _)| !members[usize::from(*core)].is_outdated) {
+            return Err(Mismatch::Short { core, witness, bytes });
+        }
+    }
+    Ok(cuts)
 }
 
 impl Member<'_> {
@@ -223,6 +234,16 @@ mod tests {
     fn what_a_safe_position_depends_on_was_on_disk_too() {
         let logs = ["RUN 1, A:14, 1, A:15, 2, S:03", "RUN 1, 5"];
         assert_eq!(cuts(&logs, POWER_CUT), Err(Mismatch::Short { core: 1, witness: 0, bytes: 4 }));
+    }
+
+    #[test]
+    fn what_a_safe_position_depends_on_is_not_cut_off_either() {
+        let both = share(7, 10, &[0, 1]);
+        let logs = [&format!("RUN 1, {both}, 10, SAFE:0:11")[..], &format!("RUN 1, {both}, 4")];
+        assert_eq!(cuts(&logs, POWER_CUT), Err(Mismatch::Short { core: 1, witness: 0, bytes: 6 }));
+        let logs = ["RUN 1, A:15, 3, S:03", "RUN 1, A:29, 5", "RUN 1, 2"];
+        assert_eq!(cuts(&logs, POWER_CUT), Err(Mismatch::Short { core: 2, witness: 0, bytes: 7 }));
+        assert_eq!(cuts(&logs, Trust::Rewind), Ok(vec![Some(1), Some(1), None]));
     }
 
     #[test]
