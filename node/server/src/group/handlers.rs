@@ -19,6 +19,7 @@ use crate::mesh::sized_message::Parcel;
 use crate::process::folders::group_file;
 use crate::replication::process::Address;
 use crate::scripts::BUSY_SCRIPT;
+use crate::storage::LOADING;
 
 /// The reply to a command that would change the role of the process or of a core behind the back of the group.
 pub const IN_GROUP: Error =
@@ -113,7 +114,12 @@ fn add(core: &mut Core, args: &Args<'_>) -> CommandResult {
 
 fn remove(core: &mut Core, id: &[u8]) -> CommandResult {
     let now = core.env.bus_now();
+    // The cores serve a moment before the group learns whether a member may have newer data than their files.
+    let has_loaded = core.group.member.as_ref().is_some_and(|member| member.had_data.is_some());
     let cluster = Some(formed(core)?).filter(|cluster| cluster.myself().serves_slots()).ok_or(NOT_MASTER)?;
+    if !has_loaded {
+        return Err(LOADING);
+    }
     cluster.forget(&String::from_utf8_lossy(id), now).map_err(refused)
 }
 
