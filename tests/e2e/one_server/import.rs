@@ -166,6 +166,7 @@ fn a_promotion_applies_the_writes_that_have_arrived() {
     expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
     expect(&mut writer, "SET a 2;WAIT 1 50", ":0");
     expect(&mut client, "REPLICAOF NO ONE", "+OK");
+    wait_until("it warns", || server.process.log().contains("from the primary but not applied"));
 }
 
 #[test]

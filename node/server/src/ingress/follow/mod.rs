@@ -25,7 +25,7 @@ pub(super) use commands::Commands;
 pub use failover::fail_over;
 pub(super) use install::install_unlogged;
 use runtime::executor;
-use runtime::log::notice;
+use runtime::log::{notice, warning};
 
 use crate::command::Obstacle;
 use crate::core::Core;
@@ -46,7 +46,8 @@ const NOT_WHOLE: Error = Error::new(
 /// # Errors
 /// Keys of the master would belong to other processes, a script is running, or the disk fails.
 pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
-    let follows = shared(core, |shared| shared.master()).is_some();
+    let unapplied = shared(core, |shared| shared.master()).map(|master| master.unapplied);
+    let follows = unapplied.is_some();
     let has_replica =
         core.on_cores(&core.all_cores(), |core| core.cluster.myself().is_replica()).contains(&true);
     match address {
@@ -62,6 +63,9 @@ pub fn set_master(core: &mut Core, address: Option<Address>) -> CommandResult {
         None => {
             storage::note_promotion(core)?;
             notice!("PRIMARY MODE enabled");
+            if let Some(bytes @ 1..) = unapplied {
+                warning!("Discarding {bytes} bytes that were received from the primary but not applied");
+            }
         }
     }
     switch_master(core, address);
