@@ -1,0 +1,158 @@
+//! Whose data a group keeps after its master has restarted.
+
+use super::*;
+use crate::aof_full_disk::SmallDisk;
+
+#[test]
+fn after_a_restart_of_all_a_master_with_an_older_aof_gives_way() {
+    let mut members = pair("--appendonly yes");
+    let (aof, older) = (members[0].process.aof_folder(), members[0].process.folder.join("older"));
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    kit::copy_folder(&aof, &older);
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    members.iter_mut().for_each(|member| member.process.kill());
+    fs::remove_dir_all(&aof).unwrap();
+    fs::rename(older, aof).unwrap();
+    members.iter_mut().for_each(|member| member.process.restart(&[]).unwrap());
+    members.iter().for_each(|member| member.await_info(&["group_state:ok"]));
+    members[1].await_lead();
+    members[1].expect("GET a", "2");
+}
+
+#[test]
+fn a_replica_whose_disk_was_full_does_not_overwrite_a_master_that_has_lost_power() {
+    let Some(disk) = SmallDisk::new((1 << 20) + 12288) else { return };
+    let options = [String::new(), format!("--dir {}", disk.path())];
+    let mut members = join(options.map(|dir| Member::start(1, &format!("{LAYOUT} --appendonly yes {dir}"))));
+    members[0].expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    login(members[0].ingress).call(&["SET", "large", &"x".repeat(2 << 20)]);
+    members[0].expect("DEL large;INCR a;WAITAOF 1 0 0", "*[:1");
+    let file = members[0].state_file();
+    members.iter_mut().for_each(|member| member.process.kill());
+    disk.grow();
+    let text = fs::read_to_string(&file).unwrap();
+    let boot = text.split("wholeInBoot ").nth(1).and_then(|rest| rest.split_whitespace().next()).unwrap();
+    fs::write(&file, text.replace(&format!("wholeInBoot {boot}"), "wholeInBoot 1")).unwrap();
+    members.iter_mut().for_each(|member| member.process.restart(&[]).unwrap());
+    members.iter().for_each(|member| member.await_info(&["group_state:ok"]));
+    members[0].expect("GET a", "2");
+}
+
+#[test]
+fn the_winner_of_a_forced_failover_gives_way_unless_it_has_saved_since() {
+    for saves_again in [false, true] {
+        let [former, mut winner] = [0, 1].map(|at| {
+            Member::start(2, &format!("{} --synchronous-replication no", ["--bootstrap yes", LAYOUT][at]))
+        });
+        former.expect("GROUP CREATE", "+OK");
+        former.add(&winner);
+        winner.await_info(&["group_voters:2", "group_state:ok"]);
+        // It relays only when it knows that it is a replica.
+        winner.expect("SET a old;WAIT 1 0", ":1");
+        winner.order("SAVE", "+OK");
+        former.expect("SET a before;WAIT 1 0", ":1");
+        winner.order("ACL SETUSER default -psync -sync;GROUP FAILOVER FORCE", "+OK");
+        winner.await_lead();
+        former.await_info(&["group_role:replica"]);
+        if saves_again {
+            winner.expect("SET a after;SAVE", "+OK");
+        }
+        winner.process.kill();
+        winner.process.restart(&[]).unwrap();
+        let (master, value) = if saves_again { (&winner, "after") } else { (&former, "before") };
+        master.await_lead();
+        master.expect("GET a", value);
+    }
+}
+
+#[test]
+fn a_replica_that_was_cut_off_replaces_no_newer_snapshot_unless_that_is_incomplete() {
+    let [mut master, replica] = ["--bootstrap yes", LAYOUT]
+        .map(|layout| Member::start(2, &format!("{layout} --synchronous-replication no")));
+    master.expect("GROUP CREATE", "+OK");
+    master.add(&replica);
+    replica.await_info(&["group_voters:2", "group_state:ok"]);
+    master.expect(&format!("SET a {};WAIT 1 0", "old".repeat(1000)), ":1");
+    replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+    master.expect("CLIENT KILL TYPE replica", ":1");
+    // The second snapshot has a lower offset than the replica.
+    for value in ["new", "newer"] {
+        master.expect(&format!("MSET a {value} b {value};SAVE"), "+OK");
+        master.process.kill();
+        master.process.restart(&[]).unwrap();
+        master.await_info(&["group_state:ok"]);
+        master.expect("GET a", value);
+    }
+    master.process.kill();
+    fs::remove_file(master.process.folder.join(format!("{}/dump.rdb", master.process.port + 1))).unwrap();
+    master.process.restart(&["--load-mismatched-files", "as-is"]).unwrap();
+    replica.await_lead();
+    replica.expect("STRLEN a", ":3000");
+}
+
+#[test]
+fn a_snapshot_from_before_the_group_replaces_no_replica() {
+    let [mut master, replica] = ["--bootstrap yes", LAYOUT].map(|layout| {
+        Member::start(2, &format!("{layout} --synchronous-replication no --repl-ping-replica-period 3600"))
+    });
+    master.expect("SET a old;SAVE;SET a new;GROUP CREATE", "+OK");
+    wait_until("the time of the first ping is over", || {
+        login(master.process.port).info("uptime_in_seconds").parse::<u64>().unwrap() > 2
+    });
+    master.add(&replica);
+    replica.await_info(&["group_voters:2", "group_state:ok"]);
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    replica.await_lead();
+    replica.expect("GET a", "new");
+}
+
+#[test]
+fn a_replica_that_has_missed_replicaof_no_one_replaces_an_older_snapshot() {
+    let source = Member::start(1, "--bootstrap yes --synchronous-replication no");
+    let [mut master, replica, _witness] = trio(
+        "--synchronous-replication no --cluster-fast-failure-detection no --masterauth word --enable-debug-command yes",
+    );
+    source.expect("SET a copied", "+OK");
+    master.expect(&format!("REPLICAOF 127.0.0.1 {}", source.ingress), "+OK");
+    wait_until("the replica has the key", || login(replica.process.port).line("DBSIZE").to_string() == ":1");
+    // The roster comes in module messages.
+    replica.order("DEBUG DROP-CLUSTER-PACKET-FILTER 9", "+OK");
+    master.expect("REPLICAOF NO ONE;SET a saved;SAVE;SET a new;WAIT 1 0", ":1");
+    master.process.kill();
+    replica.order("DEBUG DROP-CLUSTER-PACKET-FILTER -1", "+OK");
+    master.process.restart(&[]).unwrap();
+    replica.await_lead();
+    replica.expect("GET a", "new");
+}
+
+#[test]
+fn a_restarted_master_gives_a_member_time_to_answer_before_it_is_removed() {
+    let [mut master, replica, _witness] = trio("");
+    let (removal, start) = (format!("GROUP REMOVE {}", replica.id()), std::time::Instant::now());
+    master.expect("INCR a", ":1");
+    replica.process.freeze();
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    wait_until("it is removed", || login(master.process.port).line(&removal).to_string() == "+OK");
+    assert!(start.elapsed().as_secs() >= 2);
+}
+
+#[test]
+fn a_replica_that_has_left_the_in_sync_set_does_not_replace_newer_files() {
+    for (more, write, keys) in
+        [("", "SET b 1;SAVE", ":2"), ("", "FLUSHALL;SAVE", ":0"), ("--appendonly yes", "SET b 1", ":2")]
+    {
+        let [mut master, replica, _witness] = trio(more);
+        master.expect("INCR a", ":1");
+        replica.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+        master.order("CONFIG SET synchronous-replication-timeout 500", "+OK");
+        master.expect(&format!("CLIENT KILL TYPE replica;{write}"), "+OK");
+        master.process.kill();
+        master.process.restart(&[]).unwrap();
+        wait_until("one of them serves", || {
+            !login(master.ingress).line("EXISTS a").to_string().starts_with('-')
+        });
+        master.expect("EXISTS a b", keys);
+    }
+}
