@@ -21,7 +21,7 @@ fn files(process: &Process) -> Vec<String> {
     names
 }
 
-fn rewrite(client: &mut Client) {
+pub fn rewrite(client: &mut Client) {
     let before = client.info("aof_rewrites");
     assert_eq!(client.line("BGREWRITEAOF").text(), "Background append only file rewriting started");
     wait_until("the rewrite is done", || client.info("aof_rewrites") != before);

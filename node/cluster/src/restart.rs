@@ -193,6 +193,11 @@ impl Cluster {
             && !node.flags.has(Flags::NOFAILOVER)
     }
 
+    /// Whether `node` is a member of a group that has not read its files yet, so that its offset says nothing.
+    fn is_loading_member(&self, node: &Node) -> bool {
+        self.config.is_group && self.contribution_of(node).is_none()
+    }
+
     /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
     fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
         let may_be_ahead = |index: NodeIndex, node: &Node| match node.offset_received {
@@ -201,6 +206,7 @@ impl Cluster {
             _ if self.is_last_resort(node, now) => false,
             // After a power cut, it takes seconds to notice that the rest of its snapshot will not come.
             _ if node.hides_offset => restart.offset < i64::MAX,
+            _ if self.is_loading_member(node) => restart.offset < i64::MAX,
             _ => node.offset > restart.offset,
         };
         let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
@@ -234,10 +240,7 @@ impl Cluster {
             |node: &Node| node.offset_received != 0 && now <= node.data_received + self.config.node_timeout;
         let is_intact =
             |node: &Node| if self.config.is_group { node.is_intact() } else { node.stored.is_none() };
-        let is_loaded = |node: &Node| match self.config.is_group {
-            true => self.contribution_of(node).is_some(),
-            false => node.stored != Some(Stored::Loading),
-        };
+        let is_loaded = |node: &Node| !self.is_loading_member(node) && node.stored != Some(Stored::Loading);
         let nodes = || holders.iter().map(|holder| (*holder, &self.nodes[*holder]));
         // Of those that have restarted too, the best is known only when all have loaded their files.
         let unknown = nodes().find(|(_, node)| !answers(node) || !is_loaded(node)).map(|(holder, _)| holder);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::aof_full_disk::SmallDisk;
+use crate::aof_rewrite::rewrite;
 
 #[test]
 fn after_a_restart_of_all_a_master_with_an_older_aof_gives_way() {
@@ -155,4 +156,24 @@ fn a_replica_that_has_left_the_in_sync_set_does_not_replace_newer_files() {
         });
         master.expect("EXISTS a b", keys);
     }
+}
+
+#[test]
+fn a_master_that_has_lost_its_files_waits_for_a_member_that_is_loading() {
+    let [mut master, mut replica, _witness] = trio("--appendonly yes --synchronous-replication no");
+    let keys = String::from_iter((0..1000).map(|key| format!(" {key} 1")));
+    master.expect(&format!("MSET{keys};WAITAOF 1 1 0"), "*[:1, :1]");
+    // Only a base file can be loaded slowly.
+    rewrite(&mut login(replica.process.port));
+    let aof = master.process.aof_folder();
+    [&mut master, &mut replica].iter_mut().for_each(|member| member.process.kill());
+    fs::remove_dir_all(aof).unwrap();
+    let log = replica.process.folder.join("log");
+    std::thread::scope(|scope| {
+        scope.spawn(|| replica.process.restart(&["--key-load-delay", "2000"]).unwrap());
+        wait_until("it loads", || fs::read_to_string(&log).is_ok_and(|log| log.contains("Reading RDB base")));
+        master.process.restart(&[]).unwrap();
+    });
+    replica.await_lead();
+    replica.expect("DBSIZE", ":1000");
 }
