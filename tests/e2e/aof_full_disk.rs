@@ -150,6 +150,22 @@ fn overfill(client: &mut Client) {
 }
 
 #[test]
+fn the_retries_of_a_failed_write_leave_the_rest_of_the_disk_to_others() {
+    let Some(disk) = SmallDisk::new((8 << 20) + 16384) else { return };
+    let (server, mut client) = nearly_full(&disk);
+    overfill(&mut client);
+    let (mut second, other) = (server.core(1), disk.0.join("other"));
+    for _ in 0..1000 {
+        // Each request wakes the core for a retry.
+        second.send(&command("ECHO x"));
+        fs::write(&other, [0; 500_000]).unwrap();
+        assert_eq!(second.read().unwrap().text(), "x");
+    }
+    disk.grow();
+    wait_until("writes are taken again", || client.line("SET after 1") == Value::ok());
+}
+
+#[test]
 fn a_rewrite_makes_room_on_a_disk_that_has_become_full_meanwhile() {
     let Some(disk) = SmallDisk::new(8 << 20) else { return };
     let (mut server, mut client) = nearly_full(&disk);

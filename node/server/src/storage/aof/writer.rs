@@ -24,6 +24,7 @@
 use std::fs::File;
 use std::io;
 use std::io::Write;
+use std::mem::MaybeUninit;
 use std::os::fd::{AsRawFd, RawFd};
 use std::time::{Duration, Instant};
 
@@ -283,6 +284,17 @@ impl Writer {
 
     /// Writes the buffer to the file. Returns false if that fails, and then the rest stays in the buffer.
     pub fn write(&mut self) -> bool {
+        !self.would_fill_disk_again() && self.try_write()
+    }
+
+    /// Whether a retry would only take the rest of the disk until it is undone. That can fail the rewrite which makes room.
+    fn would_fill_disk_again(&self) -> bool {
+        // With no space reported, a retry takes none from others, and may succeed in the blocks that are reserved for root.
+        let is_too_little = |free| (1..self.buffer.len() as u64).contains(&free);
+        self.write_error == Some(libc::ENOSPC) && free_bytes(&self.file).is_some_and(is_too_little)
+    }
+
+    fn try_write(&mut self) -> bool {
         if self.buffer.is_empty() {
             return true;
         }
@@ -414,7 +426,7 @@ impl Writer {
     /// # Errors
     /// The system's error. What was not written stays in the buffer.
     pub fn flush(&mut self) -> io::Result<()> {
-        if let (false, Some(errno)) = (self.write(), self.write_error) {
+        if let (false, Some(errno)) = (self.try_write(), self.write_error) {
             return Err(io::Error::from_raw_os_error(errno));
         }
         self.file.sync_data().inspect_err(|e| self.note_sync_error(e))?;
@@ -424,6 +436,15 @@ impl Writer {
         }
         Ok(())
     }
+}
+
+/// The space that is available on the file system of `file`.
+fn free_bytes(file: &File) -> Option<u64> {
+    let mut usage = MaybeUninit::<libc::statvfs>::uninit();
+    // SAFETY: the descriptor is open, and a call that succeeds has filled the buffer.
+    let usage =
+        unsafe { (libc::fstatvfs(file.as_raw_fd(), usage.as_mut_ptr()) == 0).then(|| usage.assume_init()) }?;
+    Some(usage.f_bavail.saturating_mul(usage.f_frsize))
 }
 
 /// Writes until everything is written or an error occurs. Returns the number of bytes written and the error.

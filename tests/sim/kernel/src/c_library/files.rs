@@ -216,6 +216,13 @@ simulate! {
 
     fn ftruncate64(fd: c_int, len: off_t) -> c_int { with_inode(fd, |disk, inode| disk.truncate(inode, len as u64)).map(|()| 0) }
 
+    fn fstatvfs(fd: c_int, usage: *mut libc::statvfs) -> c_int {
+        let free = with_inode(fd, |disk, _| disk.faults.free_bytes.unwrap_or(u64::MAX))?;
+        usage.write_bytes(0, 1);
+        ((*usage).f_bavail, (*usage).f_frsize) = (free, 1);
+        Ok(0)
+    }
+
     fn fsync(fd: c_int) -> c_int { sync(fd) }
 
     fn fdatasync(fd: c_int) -> c_int { sync(fd) }
