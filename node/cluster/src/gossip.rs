@@ -130,7 +130,7 @@ impl Cluster {
                 Extension::ShardId(id) => shard = Some(*id),
                 Extension::Secret(text) => secret = Some(Box::new(*text)),
                 Extension::Forgotten(id, ttl_s) => self.forget_by_gossip(*id, *ttl_s, now),
-                Extension::Loaded(_) => {}   // See `master_is_stale`.
+                Extension::Loaded(_) => {}   // See `Heartbeat::position`.
                 Extension::Unknown(..) => {} // Newer servers may send more extensions; they are not worth a log line.
             }
         }
@@ -139,7 +139,7 @@ impl Cluster {
         // 7.0), each replica makes up another one.
         let shard = node.master.map(|master| self.nodes[master].shard_id).or(shard).unwrap_or(node.shard_id);
         let node = &mut self.nodes[sender];
-        node.secret = secret;
+        (node.secret, node.position) = (secret, beat.position());
         let mut changed = false;
         for (field, value) in [
             (&mut node.hostname, hostname),

@@ -115,7 +115,8 @@ impl Cluster {
     ) -> Bytes {
         let chosen = self.nodes_for_gossip(wanted, receiver);
         let gossip = chosen.into_iter().map(|node| self.gossip_entry(&self.nodes[node], now)).collect();
-        let understood = receiver.is_some_and(|node| self.nodes[node].flags.has(Flags::EXTENSIONS));
+        let understood = self.config.is_group
+            || receiver.is_some_and(|node| self.nodes[node].flags.has(Flags::EXTENSIONS));
         let extensions = if understood { self.extensions(now) } else { Vec::new() };
         self.packet(message_flag::EXTENSIONS, Body::Heartbeat(Heartbeat { kind, gossip, extensions }))
     }
@@ -198,6 +199,7 @@ impl Cluster {
             extensions.push(Extension::Zone(&node.zone));
         }
         extensions.extend(self.bans.remaining_s(now).map(|(id, ttl_s)| Extension::Forgotten(id, ttl_s)));
+        extensions.extend(self.announced_position().map(Extension::Loaded));
         extensions.push(Extension::ShardId(node.shard_id));
         extensions
     }

@@ -190,6 +190,8 @@ pub struct Node {
     pub(crate) has_unranked_data: bool,
     /// See [`crate::wire::message_flag::STORED`].
     pub(crate) stored: Option<crate::Stored>,
+    /// See [`crate::Cluster::announced_position`].
+    pub(crate) position: Option<crate::Position>,
     /// Whether a packet has come from it, and the last one lacked [`crate::wire::own_flag::KEEPS_SETS`].
     pub(crate) lacks_sets: bool,
     /// The [`crate::wire::revision`] in its last packet.
@@ -257,6 +259,7 @@ impl Node {
             is_unready: false,
             hides_offset: false,
             has_unranked_data: false,
+            position: None,
             stored: None,
             lacks_sets: false,
             revision: 0,

@@ -129,7 +129,10 @@ impl Cluster {
     fn awaits_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
         for holders in self.holders_of_own_writes() {
             let left = holders.difference(&restart.declined).filter_map(|id| self.nodes.find(*id));
-            let left: Vec<NodeIndex> = left.filter(|holder| self.same_shard(*holder, self.me)).collect();
+            // A snapshot is no better for being that of an in-sync replica.
+            let holds =
+                |node: &NodeIndex| self.same_shard(*node, self.me) && !self.nodes[*node].has_only_snapshot();
+            let left: Vec<NodeIndex> = left.filter(holds).collect();
             if !left.is_empty() {
                 restart.since = now;
                 self.ask_holder(&left, restart, now);
@@ -147,12 +150,14 @@ impl Cluster {
         let best = replicas()
             .filter(|(_, node)| node.offset > restart.offset && !restart.declined.contains(&node.id))
             .filter(|(_, node)| self.can_be_asked(node, now) && !self.is_last_resort(node, now))
-            .max_by_key(|(_, node)| node.offset);
+            .max_by(|(_, one), (_, other)| one.compare_data(other));
         let last_resort = replicas()
             .filter(|(_, node)| self.is_last_resort(node, now) && !restart.declined.contains(&node.id))
             .max_by_key(|(_, node)| (node.stored, node.offset));
         let [best, last_resort] = [best, last_resort].map(|replica| replica.map(|(index, _)| index));
-        if best.is_none() && self.awaits_silent_replica(restart, now) {
+        let is_settled = best.is_some_and(|best| !self.nodes[best].has_only_snapshot());
+        let awaits_ended = last_resort.is_none() && self.has_found_nothing() || self.has_group_restarted();
+        if !is_settled && self.awaits_silent_replica(restart, awaits_ended, now) {
             return true;
         }
         let Some(best) = best.or(last_resort) else { return false };
@@ -198,8 +203,24 @@ impl Cluster {
         self.config.is_group && self.contribution_of(node).is_none()
     }
 
-    /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
-    fn awaits_silent_replica(&mut self, restart: &mut Restart, now: u64) -> bool {
+    /// Whether this master has no keys, and no file which shows that the shard had none.
+    fn has_found_nothing(&self) -> bool {
+        match self.config.is_group {
+            true => self.replication.offset == 0 && self.loaded_position == Position::default(),
+            false => self.myself().stored == Some(Stored::Nothing),
+        }
+    }
+
+    /// Whether the other members of a group seem to have ended too: no majority has answered, or one has only its snapshot.
+    fn has_group_restarted(&self) -> bool {
+        let has_answered = |node: &Node| node.id == self.my_id() || node.offset_received != 0;
+        self.config.is_group
+            && (!self.most_masters(has_answered) || self.nodes().any(Node::has_only_snapshot))
+    }
+
+    /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data. If this master
+    /// `awaits_ended` ones, it does not matter that a host refuses connections.
+    fn awaits_silent_replica(&mut self, restart: &mut Restart, awaits_ended: bool, now: u64) -> bool {
         let may_be_ahead = |index: NodeIndex, node: &Node| match node.offset_received {
             0 => restart.offset < i64::MAX,
             _ if !node.is_ringmaster || !self.is_bound_to_follow(index) => false,
@@ -207,12 +228,17 @@ impl Cluster {
             // After a power cut, it takes seconds to notice that the rest of its snapshot will not come.
             _ if node.hides_offset => restart.offset < i64::MAX,
             _ if self.is_loading_member(node) => restart.offset < i64::MAX,
-            _ => node.offset > restart.offset,
+            _ => node.offset > restart.offset && !self.can_be_asked(node, now),
         };
         let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
         let silent = mates.map(|index| (index, &self.nodes[index])).find(|(index, node)| {
             let is_out = node.sibling || node.flags.has(Flags::NOADDR) || restart.declined.contains(&node.id);
-            !is_out && may_be_ahead(*index, node) && self.may_return_to_take_over(node)
+            let may_return = if awaits_ended {
+                self.may_restart_to_take_over(node)
+            } else {
+                self.may_return_to_take_over(node)
+            };
+            !is_out && may_be_ahead(*index, node) && may_return
         });
         let Some((_, silent)) = silent else { return false };
         probe::mark(if silent.hides_offset {
@@ -324,9 +350,12 @@ impl Cluster {
         is_behind
     }
 
-    /// Whether this replica has data, and its restarted `master` none.
-    fn is_only_copy(&self, master: &Node, request: &Heartbeat) -> bool {
+    /// Whether this replica has data, and its restarted `master` none or, in a group, an earlier snapshot.
+    fn has_better_copy(&self, master: &Node, request: &Heartbeat) -> bool {
         if self.config.is_group {
+            if let Some((own, saved)) = self.announced_position().zip(request.position()) {
+                return own > saved;
+            }
             // Only a process without data has the offset 0. But its snapshot may show that the keys were deleted.
             let were_deleted =
                 || self.replication.position.generation != 0 && self.is_behind_snapshot(request);
@@ -346,13 +375,13 @@ impl Cluster {
         if self.myself().master != Some(master) || self.replication.link_up || self.election.is_scheduled() {
             return;
         }
-        let is_only_copy = self.is_only_copy(&self.nodes[master], request);
-        let has_data = self.has_newer_data_than(&self.nodes[master], request) || is_only_copy;
-        let is_better = flags & own_flag::NO_AOF != 0 && (self.in_sync.has_loaded_aof || is_only_copy)
+        let has_better_copy = self.has_better_copy(&self.nodes[master], request);
+        let has_data = self.has_newer_data_than(&self.nodes[master], request) || has_better_copy;
+        let is_better = flags & own_flag::NO_AOF != 0 && (self.in_sync.has_loaded_aof || has_better_copy)
             || self.has_better_log(&self.nodes[master]);
         if flags & own_flag::NOT_YET != 0 {
             let Some(is_whole) = self.in_sync.is_whole else { return };
-            let is_newer = is_only_copy || (is_whole || is_better) && !self.is_behind_snapshot(request);
+            let is_newer = has_better_copy || (is_whole || is_better) && !self.is_behind_snapshot(request);
             let not_yet = u8::from(is_newer && self.is_willing()) * own_flag::NOT_YET;
             return self.send_flagged_pong(
                 &[master],

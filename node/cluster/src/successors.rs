@@ -29,13 +29,18 @@ impl Cluster {
 
     /// Whether a replica that does not answer may still be running, and could take over with its data.
     pub(crate) fn may_return_to_take_over(&self, node: &Node) -> bool {
+        // Its next process can synchronize and be elected before it has answered a ping.
+        let is_gone = node.probe.has_refused_since(node.data_received);
+        !is_gone && self.may_restart_to_take_over(node)
+    }
+
+    /// The same, but its process may have ended.
+    pub(crate) fn may_restart_to_take_over(&self, node: &Node) -> bool {
         let factor = Some(self.config.replica_validity_factor).filter(|factor| *factor != 0);
         let validity = self.config.repl_ping_period_s * 1000
             + self.config.node_timeout * (factor.unwrap_or(USUAL_VALIDITY_FACTOR) + 1);
         let is_too_old = self.clock > node.data_received.max(node.created) + validity;
-        // Its next process can synchronize and be elected before it has answered a ping.
-        let is_gone = node.probe.has_refused_since(node.data_received);
-        !is_gone && !is_too_old && !node.flags.has(Flags::NOFAILOVER)
+        !is_too_old && !node.flags.has(Flags::NOFAILOVER)
     }
 
     /// Whether `node` can be asked to wait for replicas, and may have some. Right after a failover, both the old and the new

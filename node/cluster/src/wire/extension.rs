@@ -50,7 +50,7 @@ pub enum Extension<'a> {
     Zone(&'a str),
     /// The password with which Redis nodes log in to each other (Redis 8). It has the form of a node ID.
     Secret(NodeId),
-    /// The position of the snapshot with which the sender has restarted. Only to Ringmaster.
+    /// The position of the snapshot with which a master has restarted, or of the data of a replica in a group. Only to Ringmaster.
     Loaded(Position),
     /// An unknown type and its data.
     Unknown(u16, &'a [u8]),

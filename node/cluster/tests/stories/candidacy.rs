@@ -354,6 +354,21 @@ fn a_master_without_files_waits_while_its_replica_loads() {
 }
 
 #[test]
+fn only_a_master_without_files_waits_for_a_replica_whose_process_has_ended() {
+    for stored in [Stored::Nothing, Stored::Snapshot] {
+        let mut net = Net::cluster(3, 3);
+        net.kill(3);
+        net.restart_with(&[(0, stored)]);
+        net.advance(10_000);
+        assert_eq!(net.nodes[0].may_be_stale(), stored == Stored::Nothing);
+        net.restart_with(&[(3, Stored::Snapshot)]);
+        net.advance(10_000);
+        assert!(!net.nodes[0].may_be_stale());
+        assert_eq!(net.nodes[3].myself().is_master(), stored == Stored::Nothing);
+    }
+}
+
+#[test]
 fn a_replica_that_kept_running_is_preferred_to_files_with_any_offset() {
     let mut net = Net::cluster(3, 4);
     net.left_behind.insert(6);

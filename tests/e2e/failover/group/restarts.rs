@@ -177,3 +177,72 @@ fn a_master_that_has_lost_its_files_waits_for_a_member_that_is_loading() {
     replica.await_lead();
     replica.expect("DBSIZE", ":1000");
 }
+
+fn await_master(members: &[Member]) -> &Member {
+    let leads = |member: &&Member| {
+        let info = login(member.process.port).line("INFO group").text();
+        info.contains("group_role:master") && info.contains("group_state:ok")
+    };
+    wait_until("there is a master", || members.iter().any(|member| leads(&member)));
+    members.iter().find(leads).unwrap()
+}
+
+#[test]
+fn after_a_restart_of_all_the_newest_snapshot_wins() {
+    for (synchronous, keeps_file, newest) in
+        [("yes", false, 1), ("yes", true, 2), ("no", false, 2), ("no", true, 1)]
+    {
+        let options = format!("{LAYOUT} --synchronous-replication {synchronous}");
+        let mut members = [(); 3].map(|()| Member::start(1, &options));
+        wait_until("it is created", || login(members[0].process.port).line("GROUP CREATE").text() == "OK");
+        members[1..].iter().for_each(|member| members[0].add(member));
+        members.iter().for_each(|member| member.await_info(&["group_voters:3", "group_can_fail_over:1"]));
+        for saver in [0, 3 - newest, newest] {
+            members[0].expect("INCR a;WAIT 2 0", ":2");
+            members[saver].order("SAVE", "+OK");
+        }
+        let snapshot = members[0].state_file().with_file_name("dump.rdb");
+        members.iter_mut().rev().for_each(|member| member.process.kill());
+        if !keeps_file {
+            fs::remove_file(snapshot).unwrap();
+        }
+        members[0].process.restart(&[]).unwrap();
+        members[0].await_log("Waiting for the");
+        members[3 - newest].process.restart(&[]).unwrap();
+        let older = members[3 - newest].id();
+        wait_until("the master has heard of the older snapshot", || {
+            let info = login(members[0].process.port).line("INFO group").text();
+            info.lines().any(|line| line.contains(&older) && line.ends_with("offset=1"))
+        });
+        members[newest].process.restart(&[]).unwrap();
+        await_master(&members).expect("GET a", "3");
+    }
+}
+
+#[test]
+fn a_master_without_its_files_waits_for_a_member_whose_process_has_ended() {
+    let [mut master, mut replica, _witness] = trio("--appendonly yes --synchronous-replication no");
+    master.expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    let aof = master.process.aof_folder();
+    [&mut replica, &mut master].iter_mut().for_each(|member| member.process.kill());
+    fs::remove_dir_all(aof).unwrap();
+    master.process.restart(&[]).unwrap();
+    wait_until("it waits or serves", || {
+        master.process.log().contains("Waiting for the replica")
+            || login(master.process.port).info_in("group", "group_state") == "ok"
+    });
+    replica.process.restart(&[]).unwrap();
+    await_master(&[master, replica]).expect("GET a", "1");
+}
+
+#[test]
+fn a_restarted_master_that_is_alone_can_be_made_the_only_voter() {
+    let mut members = trio("--synchronous-replication no");
+    members[0].expect("INCR a;SAVE", "+OK");
+    members.iter_mut().rev().for_each(|member| member.process.kill());
+    members[0].process.restart(&[]).unwrap();
+    members[0].await_log("Waiting for the replica");
+    members[0].order("GROUP FAILOVER TAKEOVER", "+OK");
+    members[0].await_lead();
+    members[0].expect("INCR a", ":2");
+}
