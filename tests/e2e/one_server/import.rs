@@ -160,13 +160,13 @@ fn a_promotion_applies_the_writes_that_have_arrived() {
         expect(&mut client, "INCR a", ":4");
         wait_until("it has left", || writer.info("connected_slaves") == "0");
     }
-    // A pause holds the stream back for any time, but not the promotion.
+    // A pause holds the stream back only until then.
     expect(&mut client, &follow, "+OK");
     expect(&mut writer, AWAIT_STREAM, ":1");
     expect(&mut client, "CLIENT PAUSE 600000 WRITE", "+OK");
-    expect(&mut writer, "SET a 2;WAIT 1 50", ":0");
-    expect(&mut client, "REPLICAOF NO ONE", "+OK");
-    wait_until("it warns", || server.process.log().contains("from the primary but not applied"));
+    expect(&mut writer, "SET a 5;WAIT 1 50;MSET a 6 b 6;WAIT 1 50", ":0");
+    expect(&mut client, "GET a", "1");
+    expect(&mut client, "REPLICAOF NO ONE;MGET a b", "*[6, 6]");
 }
 
 #[test]

@@ -136,6 +136,11 @@ impl Pause {
         self.periods.iter().any(|period| period.reason == PauseReason::Failover)
     }
 
+    /// Whether CLIENT PAUSE is the only reason, if there is any.
+    pub fn is_only_for_client(&self) -> bool {
+        self.periods.iter().all(|period| period.reason == PauseReason::Client)
+    }
+
     /// Ends the pauses whose time is over. Returns whether there were any.
     pub fn take_expired(&mut self, now_ms: u64) -> bool {
         let before = self.periods.len();

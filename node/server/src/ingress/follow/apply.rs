@@ -20,7 +20,7 @@ use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::ingress::cross_core::{holds_nothing_back, keys_of, owner_of, serves_settled};
+use crate::ingress::cross_core::{keys_of, owner_of, serves_settled};
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router, describe_failure};
 use crate::ingress::queued::is_message;
@@ -233,7 +233,13 @@ fn run_anywhere(core: &mut Core, piece: &Piece, index: usize, stream: &[u8]) -> 
 
 /// Whether no pause, migration or script keeps this core from running the commands of another server now.
 pub(super) fn takes_writes(core: &Core) -> bool {
-    holds_nothing_back(core) && !core.scripting.is_busy()
+    // A promotion would drop the writes that CLIENT PAUSE has held back.
+    let is_excused = || {
+        core.pause.is_only_for_client()
+            && core.shared.replication.with(|shared| shared.has_delayed_promotion())
+    };
+    let is_paused = core.pause.is_on() && !is_excused();
+    core.cluster.is_ok() && !is_paused && !core.migration.holds_writes() && !core.scripting.is_busy()
 }
 
 fn imported_context(core: &Core, db: DbIndex, counts: bool) -> ExecContext {

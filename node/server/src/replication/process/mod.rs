@@ -13,6 +13,7 @@ pub mod snapshot;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
 use base::SLOT_COUNT;
 use cluster::{Cluster, Node};
@@ -35,8 +36,11 @@ use crate::replication::{MasterReport, Replication, Scope, Stream, random_id};
 /// The steps in which the cores learn the size of the backlog, so that not every write changes it.
 const MEMORY_STEP: u64 = 4096;
 
-/// How often a promotion gives way to the stream, which a pause can hold back for any time. A time limit could pass in a stall.
+/// How often a promotion gives way to the stream, which may never end. A time limit could pass in a stall.
 const DELAYS_MAX: u32 = 50;
+
+/// A promotion that has not been tried again for this long was given up.
+const PROMOTION_LAPSE: Duration = Duration::from_secs(1);
 
 /// A host and a port.
 pub type Address = (String, u16);
@@ -90,6 +94,8 @@ pub struct Source {
     pub is_applying: bool,
     /// How often in a row a promotion has found the stream not applied.
     pub(super) delays: u32,
+    /// When one has last found that.
+    pub(super) delayed_at: Option<Instant>,
 }
 
 impl Source {
@@ -377,8 +383,17 @@ impl Shared {
         self.source.as_mut().is_some_and(|source| {
             let is_behind = source.is_applying || source.has_input();
             source.delays = if is_behind { source.delays.saturating_add(1) } else { 0 };
-            (1..=DELAYS_MAX).contains(&source.delays)
+            source.delayed_at = (1..=DELAYS_MAX).contains(&source.delays).then(Instant::now);
+            source.delayed_at.is_some()
         })
+    }
+
+    /// Whether a promotion is waiting for the stream.
+    pub fn has_delayed_promotion(&self) -> bool {
+        self.source
+            .as_ref()
+            .and_then(|source| source.delayed_at)
+            .is_some_and(|at| at.elapsed() < PROMOTION_LAPSE)
     }
 
     pub fn forget_delays(&mut self) {
