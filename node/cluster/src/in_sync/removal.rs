@@ -17,6 +17,11 @@ impl Cluster {
         self.review_roster(now);
     }
 
+    /// The members that were removed, or are about to be.
+    pub fn removed_members(&self) -> impl Iterator<Item = NodeId> {
+        self.roster().removed.union(&self.in_sync.dismissed).copied()
+    }
+
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
         self.config.is_group && self.roster().removed.contains(&id)
     }

@@ -168,6 +168,7 @@ impl Member {
         Status {
             role,
             present: reachable.map(|node| (node.id, in_sync.contains(&node.id))).collect(),
+            removed: cluster.removed_members().collect(),
             epoch: cluster.reign().unwrap_or(0),
             refuses: !cluster.is_ok() || !(leads || follows) || config.ringmaster.cluster_witness,
             leads,

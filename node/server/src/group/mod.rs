@@ -77,6 +77,7 @@ struct Status {
     has_left: bool,
     /// The members that answer, and whether each is in sync.
     present: Vec<(NodeId, bool)>,
+    removed: Vec<NodeId>,
 }
 
 /// What the cores share.
@@ -179,6 +180,11 @@ impl Group {
     /// Whether the process may give its data to a replica, which perhaps `is_member` of a group.
     pub fn may_feed(&self, is_member: bool) -> bool {
         self.status.leads || !self.status.refuses && !is_member
+    }
+
+    /// Whether `member` has got GROUP REMOVE. It may not know that, and a synchronization would replace its data.
+    pub fn has_removed(&self, member: NodeId) -> bool {
+        self.status.removed.contains(&member)
     }
 
     /// Whether another member may have writes that this one has lost in a restart.

@@ -27,6 +27,7 @@ const MAY_BE_STALE: Error = Error::new("LOADING Can't SYNC while a replica may h
 const NO_MASTER_LINK: Error = Error::new("NOMASTERLINK Can't SYNC while not connected with my master");
 
 const NOT_LEADING: Error = Error::new("NOMASTERLINK Can't SYNC while not the master of the group");
+const REMOVED: Error = Error::new("NOMASTERLINK Can't SYNC with a member that was removed from the group");
 const PENDING_OUTPUT: Error = Error::new("ERR SYNC and PSYNC are invalid with pending output");
 
 const FILTER_NEEDS_EOF: Error = Error::new("ERR Filtered replica requires EOF capability");
@@ -128,6 +129,9 @@ fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scop
     }
     if !core.group.may_feed(replica.is_member) {
         return Err(NOT_LEADING);
+    }
+    if replica.node.is_some_and(|node| core.group.has_removed(node)) {
+        return Err(REMOVED);
     }
     if replica.is_member && !client.is_ingress() {
         return Err(NOT_INGRESS);

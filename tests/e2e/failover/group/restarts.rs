@@ -246,3 +246,17 @@ fn a_restarted_master_that_is_alone_can_be_made_the_only_voter() {
     members[0].await_lead();
     members[0].expect("INCR a", ":2");
 }
+
+#[test]
+fn a_member_that_was_removed_while_it_was_down_keeps_its_data() {
+    let [master, mut removed, _witness] = trio("--appendonly yes --synchronous-replication no");
+    master.expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
+    let removal = format!("GROUP REMOVE {}", removed.id());
+    removed.process.kill();
+    master.order(&removal, "+OK");
+    master.await_info(&["group_voters:2"]);
+    master.expect("FLUSHALL", "+OK");
+    removed.process.restart(&[]).unwrap();
+    removed.await_log("a member that was removed from the group");
+    assert!(login(removed.process.port).line("INFO keyspace").text().contains("keys=1"));
+}
