@@ -36,7 +36,7 @@ impl fmt::Display for Position {
 }
 
 impl Cluster {
-    /// What a replica in a group announces beside its offset, which is 1 for any snapshot and starts over with its master.
+    /// What a replica in a group announces beside its offset, which is 1 for any snapshot with keys and starts over with its master.
     pub(crate) fn announced_position(&self) -> Option<Position> {
         let is_ranked = self.config.is_group && self.myself().is_replica() && self.roster().source.is_none();
         Some(self.replication.position).filter(|position| is_ranked && position.generation != 0)
@@ -56,7 +56,7 @@ impl Heartbeat<'_> {
 impl Node {
     /// Whether it is a replica in a group that has restarted with a snapshot, and has not synchronized since.
     pub(crate) fn has_only_snapshot(&self) -> bool {
-        self.position.is_some() && self.offset == 1 && !self.is_intact()
+        self.position.is_some() && self.offset <= 1 && !self.is_intact()
     }
 
     /// Which of two replicas has the newer data.

@@ -147,8 +147,10 @@ impl Cluster {
         if is_early && mates.any(|node| is_unheard(&self.nodes[node])) {
             return true;
         }
+        // A snapshot without keys has the offset 0.
+        let is_ahead = |node: &Node| node.offset.max(node.position.is_some().into()) > restart.offset;
         let best = replicas()
-            .filter(|(_, node)| node.offset > restart.offset && !restart.declined.contains(&node.id))
+            .filter(|(_, node)| is_ahead(node) && !restart.declined.contains(&node.id))
             .filter(|(_, node)| self.can_be_asked(node, now) && !self.is_last_resort(node, now))
             .max_by(|(_, one), (_, other)| one.compare_data(other));
         let last_resort = replicas()
@@ -161,8 +163,8 @@ impl Cluster {
             return true;
         }
         let Some(best) = best.or(last_resort) else { return false };
-        if self.nodes[best].stored == Some(Stored::Loading) {
-            self.await_replica(self.nodes[best].label(), restart, now);
+        if let Some(label) = self.loading_rival(best, restart, now).map(Node::label) {
+            self.await_replica(label, restart, now);
             return true;
         }
         if !self.reaches_majority() {
@@ -201,6 +203,18 @@ impl Cluster {
     /// Whether `node` is a member of a group that has not read its files yet, so that its offset says nothing.
     fn is_loading_member(&self, node: &Node) -> bool {
         self.config.is_group && self.contribution_of(node).is_none()
+    }
+
+    /// A replica that is loading its files, and must have finished before `best` is asked.
+    fn loading_rival(&self, best: NodeIndex, restart: &Restart, now: u64) -> Option<&Node> {
+        if !self.config.is_group {
+            return Some(&self.nodes[best]).filter(|node| node.stored == Some(Stored::Loading));
+        }
+        // Even a member that has kept running may have been cut off for long.
+        let others = self.nodes().filter(|node| !node.is_myself() && !restart.declined.contains(&node.id));
+        others
+            .filter(|node| node.offset_received != 0 && self.can_be_asked(node, now))
+            .find(|node| self.is_loading_member(node))
     }
 
     /// Whether this master has no keys, and no file which shows that the shard had none.
@@ -255,9 +269,14 @@ impl Cluster {
         if now >= restart.next_warning {
             restart.next_warning = now + WARN_MS;
             self.log_warning(format!(
-                "Waiting for the replica {label}, because it may have newer data. If it is gone for good, CLUSTER FORGET it."
+                "Waiting for the replica {label}, because it may have newer data. If it is gone for good, {} it.",
+                self.removal_command()
             ));
         }
+    }
+
+    fn removal_command(&self) -> &'static str {
+        if self.config.is_group { "GROUP REMOVE" } else { "CLUSTER FORGET" }
     }
 
     /// Asks the best of the replicas that have all acknowledged writes, if one answers.
@@ -281,8 +300,9 @@ impl Cluster {
             restart.next_warning = now + WARN_MS;
             self.log_warning(format!(
                 "Waiting for the in-sync replica {} to take over, because it may have acknowledged writes that were lost \
-                 here. If it is gone for good, CLUSTER FORGET it.",
-                self.nodes[best.or(unknown).unwrap_or(holders[0])].label()
+                 here. If it is gone for good, {} it.",
+                self.nodes[best.or(unknown).unwrap_or(holders[0])].label(),
+                self.removal_command()
             ));
         }
     }
@@ -359,7 +379,8 @@ impl Cluster {
             // Only a process without data has the offset 0. But its snapshot may show that the keys were deleted.
             let were_deleted =
                 || self.replication.position.generation != 0 && self.is_behind_snapshot(request);
-            return master.offset == 0 && self.replication.offset > 0 && !were_deleted();
+            let has_copy = self.replication.offset > 0 || self.announced_position().is_some();
+            return master.offset == 0 && has_copy && !were_deleted();
         }
         let is_only_copy = master.stored == Some(Stored::Nothing)
             && matches!(self.stored(), Some(Stored::Snapshot | Stored::Aof));

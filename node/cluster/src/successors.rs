@@ -31,7 +31,7 @@ impl Cluster {
     pub(crate) fn may_return_to_take_over(&self, node: &Node) -> bool {
         // Its next process can synchronize and be elected before it has answered a ping.
         let is_gone = node.probe.has_refused_since(node.data_received);
-        !is_gone && self.may_restart_to_take_over(node)
+        !is_gone && !node.flags.has(Flags::NOFAILOVER) && self.may_restart_to_take_over(node)
     }
 
     /// The same, but its process may have ended.
@@ -40,7 +40,8 @@ impl Cluster {
         let validity = self.config.repl_ping_period_s * 1000
             + self.config.node_timeout * (factor.unwrap_or(USUAL_VALIDITY_FACTOR) + 1);
         let is_too_old = self.clock > node.data_received.max(node.created) + validity;
-        !is_too_old && !node.flags.has(Flags::NOFAILOVER)
+        // A member of a group also sets this flag when it shuts down.
+        !is_too_old && (self.config.is_group || !node.flags.has(Flags::NOFAILOVER))
     }
 
     /// Whether `node` can be asked to wait for replicas, and may have some. Right after a failover, both the old and the new

@@ -178,6 +178,15 @@ fn a_master_that_has_lost_its_files_waits_for_a_member_that_is_loading() {
     replica.expect("DBSIZE", ":1000");
 }
 
+/// Three members with data, of which the first is the master.
+fn three(more: &str) -> [Member; 3] {
+    let members = [(); 3].map(|()| Member::start(1, &format!("{LAYOUT} {more}")));
+    wait_until("it is created", || login(members[0].process.port).line("GROUP CREATE").text() == "OK");
+    members[1..].iter().for_each(|member| members[0].add(member));
+    members.iter().for_each(|member| member.await_info(&["group_voters:3", "group_can_fail_over:1"]));
+    members
+}
+
 fn await_master(members: &[Member]) -> &Member {
     let leads = |member: &&Member| {
         let info = login(member.process.port).line("INFO group").text();
@@ -192,11 +201,7 @@ fn after_a_restart_of_all_the_newest_snapshot_wins() {
     for (synchronous, keeps_file, newest) in
         [("yes", false, 1), ("yes", true, 2), ("no", false, 2), ("no", true, 1)]
     {
-        let options = format!("{LAYOUT} --synchronous-replication {synchronous}");
-        let mut members = [(); 3].map(|()| Member::start(1, &options));
-        wait_until("it is created", || login(members[0].process.port).line("GROUP CREATE").text() == "OK");
-        members[1..].iter().for_each(|member| members[0].add(member));
-        members.iter().for_each(|member| member.await_info(&["group_voters:3", "group_can_fail_over:1"]));
+        let mut members = three(&format!("--synchronous-replication {synchronous}"));
         for saver in [0, 3 - newest, newest] {
             members[0].expect("INCR a;WAIT 2 0", ":2");
             members[saver].order("SAVE", "+OK");
@@ -224,11 +229,16 @@ fn a_master_without_its_files_waits_for_a_member_whose_process_has_ended() {
     let [mut master, mut replica, _witness] = trio("--appendonly yes --synchronous-replication no");
     master.expect("INCR a;WAITAOF 1 1 0", "*[:1, :1]");
     let aof = master.process.aof_folder();
-    [&mut replica, &mut master].iter_mut().for_each(|member| member.process.kill());
+    replica.process.terminate();
+    assert!(replica.process.wait_for_end());
+    wait_until("the master has saved that it has left", || {
+        fs::read_to_string(master.state_file()).is_ok_and(|text| text.matches("nofailover").count() == 2)
+    });
+    master.process.kill();
     fs::remove_dir_all(aof).unwrap();
     master.process.restart(&[]).unwrap();
     wait_until("it waits or serves", || {
-        master.process.log().contains("Waiting for the replica")
+        master.process.log().contains("If it is gone for good, GROUP REMOVE it")
             || login(master.process.port).info_in("group", "group_state") == "ok"
     });
     replica.process.restart(&[]).unwrap();
@@ -256,7 +266,47 @@ fn a_member_that_was_removed_while_it_was_down_keeps_its_data() {
     master.order(&removal, "+OK");
     master.await_info(&["group_voters:2"]);
     master.expect("FLUSHALL", "+OK");
-    removed.process.restart(&[]).unwrap();
+    removed.process.restart(&["--masterauth", "word"]).unwrap();
     removed.await_log("a member that was removed from the group");
     assert!(login(removed.process.port).line("INFO keyspace").text().contains("keys=1"));
+}
+
+#[test]
+fn a_newer_snapshot_without_keys_wins_too() {
+    for keeps_file in [true, false] {
+        let mut members = three("--synchronous-replication no");
+        for (saver, write) in ["INCR a", "INCR a", "DEL a"].into_iter().enumerate() {
+            members[0].expect(&format!("{write};WAIT 2 0"), ":2");
+            members[saver].order("SAVE", "+OK");
+        }
+        let snapshot = members[0].state_file().with_file_name("dump.rdb");
+        members.iter_mut().rev().for_each(|member| member.process.kill());
+        if !keeps_file {
+            fs::remove_file(snapshot).unwrap();
+        }
+        members.iter_mut().for_each(|member| member.process.restart(&[]).unwrap());
+        await_master(&members).expect("EXISTS a", ":0");
+    }
+}
+
+#[test]
+fn a_member_that_was_cut_off_does_not_take_over_while_another_is_loading() {
+    let [mut master, mut newer, cut_off] =
+        three("--synchronous-replication no --cluster-fast-failure-detection no");
+    master.expect("INCR a;WAIT 2 0", ":2");
+    cut_off.order("CONFIG SET masteruser nobody masterauth wrong", "+OK");
+    let keys = String::from_iter((0..1000).map(|key| format!(" {key} 1")));
+    master.expect(&format!("CLIENT KILL TYPE replica;MSET{keys};WAIT 1 0"), ":1");
+    newer.order("SAVE", "+OK");
+    [&mut newer, &mut master].iter_mut().for_each(|member| member.process.kill());
+    let log = newer.process.folder.join("log");
+    fs::remove_file(&log).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| newer.process.restart(&["--key-load-delay", "2000"]).unwrap());
+        wait_until("it loads", || {
+            fs::read_to_string(&log).is_ok_and(|log| log.contains("Node configuration loaded"))
+        });
+        master.process.restart(&[]).unwrap();
+    });
+    await_master(&[master, newer, cut_off]).expect("DBSIZE", ":1001");
 }
