@@ -28,8 +28,12 @@ fn restarted(server: &mut Process, ingress: u16) -> Client {
 }
 
 fn find(folder: &Path, part: &str) -> PathBuf {
-    let mut paths = fs::read_dir(folder).expect("it exists").flatten().map(|entry| entry.path());
-    paths.find(|path| text(path).contains(part)).unwrap_or_else(|| panic!("no {part}"))
+    let entries = fs::read_dir(folder).expect("it exists").flatten();
+    let mut found =
+        Vec::from_iter(entries.filter(|entry| entry.file_name().to_string_lossy().contains(part)));
+    // The order of a directory differs from run to run.
+    assert_eq!(found.len(), 1, "{part}: {found:?}");
+    found.remove(0).path()
 }
 
 /// Overwrites some bytes in the middle of a file. Returns the new content.
@@ -59,8 +63,11 @@ fn a_damaged_log_takes_all_cores_back_to_one_state() {
     assert_eq!(fs::read(&log).ok().as_ref(), Some(&damaged));
     fs::set_permissions(home.join("appendonlydir"), fs::Permissions::from_mode(0o710)).expect("it is ours");
     succeeds(0, &["repair", text(&folder), "--yes"]);
-    assert_eq!(fs::metadata(find(&home, ".kept-")).expect("it exists").permissions().mode() & 0o777, 0o710);
-    assert_eq!(fs::read(find(&find(&home, ".kept-"), ".incr.")).ok(), Some(damaged));
+    assert_eq!(
+        fs::metadata(find(&home, "appendonlydir.kept-")).expect("it exists").permissions().mode() & 0o777,
+        0o710
+    );
+    assert_eq!(fs::read(find(&find(&home, "appendonlydir.kept-"), ".incr.")).ok(), Some(damaged));
     succeeds(0, &["check", text(&folder)]);
     let both = restarted(&mut server, ingress).line("MGET a b");
     let [a, b] = [0, 1].map(|at| both.items()[at].text().parse::<u32>().expect("a number"));
@@ -126,7 +133,7 @@ fn a_point_in_time_that_a_promoted_replica_overwrites_can_be_had_again() {
     let folder = master.folder.clone();
     let repair = ["repair", text(&folder), "--to", &time, "--yes"];
     assert!(succeeds(0, &repair).contains(&format!("copies of the data: 127.0.0.1:{}.", replica.port)));
-    let (log, kept) = (folder.join("appendonlydir"), find(&folder, ".kept-"));
+    let (log, kept) = (folder.join("appendonlydir"), find(&folder, "appendonlydir.kept-"));
     let base = find(&log, ".base.");
     Client::connect(replica.port).line("CLUSTER FAILOVER TAKEOVER");
     master.restart(&[]).expect("it starts");
