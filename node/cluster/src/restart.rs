@@ -158,8 +158,9 @@ impl Cluster {
             .max_by_key(|(_, node)| (node.stored, node.offset));
         let [best, last_resort] = [best, last_resort].map(|replica| replica.map(|(index, _)| index));
         let is_settled = best.is_some_and(|best| !self.nodes[best].has_only_snapshot());
-        let awaits_ended = last_resort.is_none() && self.has_found_nothing() || self.has_group_restarted();
-        if !is_settled && self.awaits_silent_replica(restart, awaits_ended, now) {
+        if !is_settled
+            && self.awaits_silent_replica(restart, self.time_to_restart(last_resort.is_some()), now)
+        {
             return true;
         }
         let Some(best) = best.or(last_resort) else { return false };
@@ -217,6 +218,18 @@ impl Cluster {
             .find(|node| self.is_loading_member(node))
     }
 
+    /// How long a replica may refuse connections and still be awaited for the sake of its files, ms. That depends on how likely
+    /// it is to have any, and on whether this master `has_other_copy`.
+    fn time_to_restart(&self, has_other_copy: bool) -> u64 {
+        match () {
+            () if self.has_group_restarted() => u64::MAX,
+            () if has_other_copy || !self.has_found_nothing() || self.config.starts_empty => 0,
+            // With save points, there may never have been a file.
+            () if !self.config.has_aof => self.config.node_timeout,
+            () => u64::MAX,
+        }
+    }
+
     /// Whether this master has no keys, and no file which shows that the shard had none.
     fn has_found_nothing(&self) -> bool {
         match self.config.is_group {
@@ -232,9 +245,8 @@ impl Cluster {
             && (!self.most_masters(has_answered) || self.nodes().any(Node::has_only_snapshot))
     }
 
-    /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data. If this master
-    /// `awaits_ended` ones, it does not matter that a host refuses connections.
-    fn awaits_silent_replica(&mut self, restart: &mut Restart, awaits_ended: bool, now: u64) -> bool {
+    /// Whether a node of this shard does not answer or does not tell its offset yet, and may have newer data.
+    fn awaits_silent_replica(&mut self, restart: &mut Restart, time_to_restart: u64, now: u64) -> bool {
         let may_be_ahead = |index: NodeIndex, node: &Node| match node.offset_received {
             0 => restart.offset < i64::MAX,
             _ if !node.is_ringmaster || !self.is_bound_to_follow(index) => false,
@@ -247,11 +259,9 @@ impl Cluster {
         let mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
         let silent = mates.map(|index| (index, &self.nodes[index])).find(|(index, node)| {
             let is_out = node.sibling || node.flags.has(Flags::NOADDR) || restart.declined.contains(&node.id);
-            let may_return = if awaits_ended {
-                self.may_restart_to_take_over(node)
-            } else {
-                self.may_return_to_take_over(node)
-            };
+            let has_time = now.saturating_sub(node.probe.gone_since().unwrap_or(now)) < time_to_restart;
+            let may_return =
+                self.may_return_to_take_over(node) || has_time && self.may_restart_to_take_over(node);
             !is_out && may_be_ahead(*index, node) && may_return
         });
         let Some((_, silent)) = silent else { return false };

@@ -267,7 +267,7 @@ fn a_master_that_has_saved_no_keys_does_not_get_deleted_ones_back() {
     replica.kill();
     // Its next snapshot has no replication offset.
     master.kill();
-    master.restart(&[]).expect("it starts");
+    master.restart(&["--save", ""]).expect("it starts");
     wait_until("the master serves", || ask(&master, "SET b new") == "OK");
     for line in ["FLUSHALL", "SAVE"] {
         assert_eq!(ask(&master, line), "OK");

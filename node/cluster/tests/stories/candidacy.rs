@@ -355,16 +355,26 @@ fn a_master_without_files_waits_while_its_replica_loads() {
 
 #[test]
 fn only_a_master_without_files_waits_for_a_replica_whose_process_has_ended() {
-    for stored in [Stored::Nothing, Stored::Snapshot] {
+    let (aof, save_points, cache) = ((true, false), (false, false), (false, true));
+    for (stored, (has_aof, starts_empty), down_ms, waits) in [
+        (Stored::Nothing, aof, 60_000, true),
+        (Stored::Nothing, save_points, 5000, true),
+        (Stored::Nothing, save_points, 12_000, false),
+        (Stored::Nothing, cache, 5000, false),
+        (Stored::Snapshot, save_points, 5000, false),
+    ] {
         let mut net = Net::cluster(3, 3);
+        net.with(0, |node, now| {
+            node.set_config(Config { has_aof, starts_empty, node_timeout: 10_000, ..config(0) }, now)
+        });
         net.kill(3);
         net.restart_with(&[(0, stored)]);
-        net.advance(10_000);
-        assert_eq!(net.nodes[0].may_be_stale(), stored == Stored::Nothing);
+        net.advance(down_ms);
+        assert_eq!(net.nodes[0].may_be_stale(), waits, "{stored:?} {down_ms}");
         net.restart_with(&[(3, Stored::Snapshot)]);
         net.advance(10_000);
         assert!(!net.nodes[0].may_be_stale());
-        assert_eq!(net.nodes[3].myself().is_master(), stored == Stored::Nothing);
+        assert_eq!(net.nodes[3].myself().is_master(), waits);
     }
 }
 
