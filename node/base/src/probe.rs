@@ -389,6 +389,8 @@ marks! {
     UnlinkedReplicaTakesOver,
     /// A master and its replica have both restarted, and only the replica has found data.
     OnlyReplicaHasFiles,
+    /// A core gets FCALL between its demotion and the arrival of the libraries of its siblings.
+    DemotedCoreLacksFunction,
     /// A replica declines to replace a restarted master, whose snapshot is newer.
     ReplicaIsBehindSnapshot,
     /// A replica wins an election for which neither its master nor an operator has asked.

@@ -18,6 +18,7 @@ use std::cell::RefCell;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use base::probe::{self, Mark};
 pub use indexes::hurry;
 use merge::Rank;
 use runtime::executor;
@@ -84,7 +85,13 @@ pub fn defers_to_siblings(core: &Core) -> bool {
 /// Whether a function that this core lacks may be there in a moment.
 pub fn may_lack_functions(core: &Core) -> bool {
     match core.alignment.has_begun {
-        true => core.alignment.is_due && !defers_to_siblings(core) && !core.scripting.runs_stored_libraries(),
+        true if !core.alignment.is_due => false,
+        // It may have been a master that had lost its files, and has not got the libraries of its siblings yet.
+        true if defers_to_siblings(core) => {
+            let is_new = core.alignment.rank == Rank::Idle && core.shared.has_definitions.load(Relaxed);
+            is_new.then(|| probe::mark(Mark::DemotedCoreLacksFunction)).is_some()
+        }
+        true => !core.scripting.runs_stored_libraries(),
         false => core.replication.is_replica() && !core.cluster.is_process_of_replicas(),
     }
 }
