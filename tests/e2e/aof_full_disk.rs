@@ -169,8 +169,11 @@ fn the_retries_of_a_failed_write_leave_the_rest_of_the_disk_to_others() {
 fn a_rewrite_makes_room_on_a_disk_that_has_become_full_meanwhile() {
     let Some(disk) = SmallDisk::new(8 << 20) else { return };
     let (mut server, mut client) = nearly_full(&disk);
+    // The rewrite must not end before the disk is full, and each WAITAOF can take a second.
+    expect(&mut client, "CONFIG SET rdb-key-save-delay 3000000", "+OK");
     expect(&mut client, "BGREWRITEAOF;MSET a 2 b 2;WAITAOF 1 0 0;MSET a 3 b 3;WAITAOF 1 0 0", "*[:1");
     overfill(&mut client);
+    expect(&mut client, "CONFIG SET rdb-key-save-delay 0", "+OK");
     wait_until("writes are taken again", || client.line("SET after 1") == Value::ok());
     server.crash_and_restart(&[]);
     expect(&mut server.client(), "MGET a b after", "*[1, 1, 1]");
