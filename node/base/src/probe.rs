@@ -393,6 +393,8 @@ marks! {
     DemotedCoreLacksFunction,
     /// A replica declines to replace a restarted master, whose snapshot is newer.
     ReplicaIsBehindSnapshot,
+    /// A replica holds back for a better one until the votes of its own earlier election have lapsed.
+    CandidateLetsVotesLapse,
     /// A replica wins an election for which neither its master nor an operator has asked.
     FailedMasterIsReplaced,
     /// WAIT tells a client that a full synchronization may have replaced its writes.

@@ -20,6 +20,7 @@ use base::probe::{self, Mark};
 use crate::census::Count;
 use crate::node::{Flags, Node, NodeIndex};
 use crate::state::Cluster;
+use crate::voting::VOTE_PAUSE;
 use crate::wire::{Body, Header, HeartbeatKind, message_flag, own_flag};
 
 /// The delay of a replica that does not know that it is the best, ms. Up to the same again is added at random, and
@@ -337,7 +338,22 @@ impl Cluster {
                 |n: &Node| n.is_unreachable() && (n.is_voter() || n.fail_time + GIVE_WAY_MS > scheduled);
             start += before.filter(|(_, node)| node.is_master() && is_lost(node)).count() as u64 * TURN_MS;
         }
-        start.max(rival_asked.map_or(0, |asked| asked + GIVE_WAY_MS))
+        let Some(asked) = rival_asked else { return start };
+        match self.voters_bound_until().filter(|end| rank > 0 && *end > asked) {
+            // To ask would bind them again. The better replica needs them, and one more request.
+            Some(end) => {
+                probe::mark(Mark::CandidateLetsVotesLapse);
+                start.max(end + 2 * RETRY_MS.1)
+            }
+            None => start.max(asked + GIVE_WAY_MS),
+        }
+    }
+
+    /// Until when those who have voted for this node in an earlier election refuse its rivals.
+    fn voters_bound_until(&self) -> Option<u64> {
+        let (epoch, at) = self.last_vote_received?;
+        let may_win = epoch > self.nodes[self.my_master()].config_epoch;
+        may_win.then_some(at + self.config.node_timeout * VOTE_PAUSE)
     }
 
     /// Whether all voters that can answer vote in several epochs at a time.
@@ -459,6 +475,7 @@ impl Cluster {
             && ballot.awaited.remove(&self.nodes[sender].id)
         {
             ballot.votes.insert(header.sender);
+            self.last_vote_received = Some((ballot.epoch, self.clock));
             self.todo.failover |= ballot.votes.len() >= ballot.quorum;
         }
     }

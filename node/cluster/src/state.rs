@@ -112,6 +112,8 @@ pub struct Cluster {
     pub(crate) needs_full_sync: bool,
     pub(crate) health: Health,
     pub(crate) election: Election,
+    /// The epoch and the time of the last vote for this node. It binds its voter beyond the election.
+    pub(crate) last_vote_received: Option<(u64, u64)>,
     pub(crate) in_sync: InSync,
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
@@ -212,6 +214,7 @@ impl Cluster {
             was_absent: true,
             stalled_until: 0,
             had_data_at: 0,
+            last_vote_received: None,
             has_live_data: false,
             loaded_position: Position::default(),
             loaded_slots: SlotSet::default(),

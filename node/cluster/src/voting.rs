@@ -19,7 +19,7 @@ use crate::state::Cluster;
 use crate::wire::{Body, Header, message_flag, own_flag};
 
 /// How long a voter does not vote for another replica of the same master, in node timeouts.
-const VOTE_PAUSE: u64 = 2;
+pub(crate) const VOTE_PAUSE: u64 = 2;
 /// The most epochs that are remembered one by one.
 const REMEMBERED: usize = 4096;
 
