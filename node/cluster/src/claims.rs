@@ -356,6 +356,7 @@ impl Cluster {
         }
         // Only its master changes the keys of a replica, whatever an old file has said about its slots.
         if !taken.from_me.is_empty() && self.myself().is_master() {
+            self.slots.has_dropped_shard_keys |= self.same_shard(claimer, self.me);
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }
     }

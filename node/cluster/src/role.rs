@@ -197,6 +197,7 @@ impl Cluster {
         flags.set(Flags::MASTER.with(Flags::MIGRATE_TO), false);
         flags.set(Flags::REPLICA, true);
         self.slots.replaced_at = None;
+        let full_sync = std::mem::take(&mut self.slots.has_dropped_shard_keys) || full_sync;
         if full_sync {
             self.slots.close_all();
         }

@@ -69,6 +69,8 @@ pub(crate) struct Slots {
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// When this master has learned that it was replaced, until its successor can have no offers left.
     pub(crate) replaced_at: Option<u64>,
+    /// This master has deleted keys that another master of its shard has, so it is no copy of the shard any more.
+    pub(crate) has_dropped_shard_keys: bool,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,
     /// Slots of this shard that the target of a migration has asked for, with the epoch that its claim will exceed.
@@ -96,6 +98,7 @@ impl Slots {
             contact: None,
             offers: BTreeMap::new(),
             replaced_at: None,
+            has_dropped_shard_keys: false,
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),
             handed_over: BTreeMap::new(),

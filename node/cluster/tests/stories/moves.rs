@@ -69,6 +69,13 @@ fn a_master_emptied_by_a_failover_and_a_move_follows_its_successor() {
     assert!(net.nodes[0].myself().is_replica());
     let master = net.nodes[0].myself().master.and_then(|master| net.nodes[0].node(master));
     assert_eq!(master.map(|node| node.id), Some(successor));
+    // It has deleted the keys, so its offset must not let it pass for a copy of the shard.
+    assert!(has_deleted(&net, 0, slots[0]));
+    let follows = net.seen.iter().filter_map(|(i, effect)| match effect {
+        Effect::BecomeReplicaOf { full_sync, .. } if *i == 0 => Some(*full_sync),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(follows), [true]);
 }
 
 /// Whether node `i` sees itself as the owner of `slot` and all other nodes agree.
