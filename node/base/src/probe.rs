@@ -395,6 +395,8 @@ marks! {
     ReplicaIsBehindSnapshot,
     /// A replica holds back for a better one until the votes of its own earlier election have lapsed.
     CandidateLetsVotesLapse,
+    /// A replica keeps its files, because its master has gone on from data that may be older.
+    OverruledReplicaKeepsFiles,
     /// A replica wins an election for which neither its master nor an operator has asked.
     FailedMasterIsReplaced,
     /// WAIT tells a client that a full synchronization may have replaced its writes.

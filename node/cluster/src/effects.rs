@@ -9,6 +9,7 @@ use base::{NodeId, Slot};
 use bytes::Bytes;
 
 use crate::links::LinkId;
+use crate::position::Position;
 use crate::siblings::SiblingMessage;
 use crate::trunk::Order;
 
@@ -143,6 +144,9 @@ pub enum Effect {
     BecomeMaster,
     /// No replica replaces this master after its restart. It goes on with the data that it has loaded.
     ContinueAsMaster,
+    /// This master goes on from files at this position, although other nodes of its shard may have more. `None` after a
+    /// promotion with the data of a running master.
+    Overrule(Option<Position>),
     /// Reply to no client until the save of this event is on disk.
     HoldRepliesUntilSaved,
     /// Delete the whole data set (CLUSTER RESET of a replica).

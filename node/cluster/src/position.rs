@@ -23,6 +23,12 @@ impl Position {
         Some(Position { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
     }
 
+    /// Whether data at this position are known to have all writes of those at `other`. A later generation may have begun
+    /// without them.
+    pub fn includes(self, other: Position) -> bool {
+        self.generation != 0 && self.generation == other.generation && self.offset >= other.offset
+    }
+
     /// Whether a replica at this position is behind a `snapshot`. If it has followed Redis or Valkey, only the offsets tell.
     pub(crate) fn is_behind(self, snapshot: Position) -> bool {
         if self.generation == 0 { self.offset < snapshot.offset } else { self < snapshot }

@@ -270,6 +270,7 @@ impl Cluster {
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
+        self.effects.push_back(Effect::Overrule((!self.has_live_data).then_some(self.replication.position)));
         (self.promoted_at, self.was_absent) = (now, false);
         self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();

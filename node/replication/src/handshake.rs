@@ -51,6 +51,8 @@ pub enum SyncReply {
     Full {
         /// The replication ID, and the offset of the snapshot; `None` if the master only supports SYNC.
         place: Option<(Id, u64)>,
+        /// What the master has said after the offset. Only Ringmaster says anything there.
+        remark: String,
         /// The snapshot, of which nothing has been received yet.
         payload: SnapshotReceiver,
     },
@@ -78,6 +80,7 @@ pub struct Handshake {
     output: Vec<u8>,
     notes: Vec<String>,
     place: Option<(Id, u64)>,
+    remark: String,
 }
 
 impl Handshake {
@@ -90,6 +93,7 @@ impl Handshake {
             output: Vec::new(),
             notes: Vec::new(),
             place: None,
+            remark: String::new(),
         };
         if handshake.greeting.is_member {
             handshake.send_request(PendingRequest::RelayOff, &[b"RELAY", b"OFF"]);
@@ -178,7 +182,8 @@ impl Handshake {
                     )
                 })?;
                 let payload = SnapshotReceiver::new(framing);
-                return Ok(Some(SyncReply::Full { place: self.place, payload }));
+                let remark = std::mem::take(&mut self.remark);
+                return Ok(Some(SyncReply::Full { place: self.place, remark, payload }));
             }
             None => return Err(format!("Unexpected line from PRIMARY: '{text}'")),
         }
@@ -246,6 +251,7 @@ impl Handshake {
         }
         if text.starts_with("+FULLRESYNC") {
             self.place = full_place(text);
+            self.remark = text.splitn(4, ' ').nth(3).unwrap_or_default().to_owned();
             match &self.place {
                 Some((id, offset)) => self.note(format!("Full resync from primary: {id}:{offset}")),
                 None => return Err("Primary replied with wrong +FULLRESYNC syntax.".into()),
@@ -335,7 +341,7 @@ mod tests {
         assert!(handshake.receive(format!("+FULLRESYNC {id} 14\r\n\n\n").as_bytes()).unwrap().is_none());
         let (answer, used) = handshake.receive(b"$5\r\nREDIS").unwrap().unwrap();
         assert_eq!(used, 4);
-        let SyncReply::Full { place, payload } = answer else { panic!("{answer:?}") };
+        let SyncReply::Full { place, payload, .. } = answer else { panic!("{answer:?}") };
         assert_eq!((place, payload.length()), (Some((id, 14)), Some(5)));
     }
 

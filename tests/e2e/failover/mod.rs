@@ -3,6 +3,7 @@
 mod group;
 mod notifications;
 mod orders;
+mod overruled;
 mod placement;
 mod restart;
 mod stalls;

@@ -17,6 +17,7 @@ use crate::core::Core;
 use crate::group;
 use crate::process::{own_address, settings};
 use crate::pubsub::Kind;
+use crate::replication::Scope;
 use crate::{blocking, cluster_node, migration, pubsub, replication, scripts, storage, writes};
 
 impl Core {
@@ -140,6 +141,7 @@ impl Core {
                 pubsub::shard_changed(self);
             }
             Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
+            Effect::Overrule(files) => self.replication.overrule(Scope::Core, files),
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);

@@ -13,7 +13,7 @@ use crate::group::member::{Member, cluster_config};
 use crate::group::{Role, file, lock, switch};
 use crate::ingress::follow::with_cores;
 use crate::process::{fatal, settings};
-use crate::replication::Leader;
+use crate::replication::{Leader, Scope};
 
 /// The time between two runs without an event, ms: while the core is awake, and at most.
 const INTERVAL_MS: (u64, u64) = (20, 100);
@@ -219,6 +219,7 @@ fn apply_effects(core: &mut Core) -> bool {
             Effect::Close { link } => core.node.close_link(link),
             Effect::PauseClients { .. } => member(core).hands_over = true,
             Effect::ResumeClients => member(core).hands_over = false,
+            Effect::Overrule(files) => core.replication.overrule(Scope::Process, files),
             // The role and the saves that replies wait for are read from the state. The rest concerns slots and siblings.
             _ => {}
         }

@@ -169,15 +169,18 @@ pub(super) fn take_acknowledgement(
     synced: Option<u64>,
     readiness: Readiness,
 ) {
-    let has_loaded = core.replication.change_replica(client.index(), |replica| {
+    let scope = core.replication.scope_of(client.index());
+    let has_loaded = core.replication.change(scope, |stream| {
+        let replica = stream.replicas.get(core.env.index(), client.index())?;
+        stream.overruled.exempt(replica.node);
         replica.readiness = readiness;
         replica.acknowledge(acked, synced, core.env.steady_ms()).then(|| replica.name())
     });
-    if let Some(name) = has_loaded.flatten() {
+    if let Some(name) = has_loaded {
         notice!("Synchronization with replica {name} succeeded");
         core.replication.count_good_replicas(&core.env);
     }
-    if core.replication.scope_of(client.index()) == Scope::Process {
+    if scope == Scope::Process {
         core.replication.process.with(|shared| {
             shared.confirm(core.env.bus_now());
             shared

@@ -256,11 +256,8 @@ fn start_full_sync(core: &mut Core, group: Group, producer: Producer) {
             (replica.stage, replica.cursor) = (ReplicaState::Receiving, offset);
             replica.note_seen(core.env.steady_ms());
             if replica.acknowledges {
-                write_to_replica(
-                    &mut core.clients,
-                    index,
-                    format!("+FULLRESYNC {id} {offset}\r\n").as_bytes(),
-                );
+                let reply = format!("+FULLRESYNC {id} {offset}{}\r\n", stream.overruled.remark(replica.node));
+                write_to_replica(&mut core.clients, index, reply.as_bytes());
             }
         }
     });

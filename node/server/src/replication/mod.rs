@@ -19,6 +19,7 @@
 //! - `upstream`: the state of the link to the master.
 //! - `connect`: the steps of such a link, for a core and for the process. `core_link` takes them for a core.
 //! - `apply`: runs the master's commands.
+//! - `overruled`: keeps the files of a replica whose master has restarted from data that may be older.
 //!
 //! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
 //! INFO fields in `info`.
@@ -34,6 +35,7 @@ mod full_sync;
 pub mod handlers;
 pub mod info;
 mod moves;
+mod overruled;
 pub mod process;
 mod replicas;
 mod role;
@@ -60,6 +62,7 @@ pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use demotions::OTHER_MASTER;
 pub use feed::{fill_replica, push_stream, replica_output_limit};
+pub use overruled::keep_if_overruled;
 pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;
 pub use role::{NO_REPLICAS, diverge, follow, unfollow};

@@ -8,6 +8,7 @@ use runtime::{allocator, clock};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
+use crate::replication::overruled::Overruled;
 use crate::replication::replicas::Replicas;
 use crate::replication::{Replication, Scope, random_id};
 
@@ -47,6 +48,7 @@ pub struct Stream {
     /// Since when it has had no replicas, steady ms.
     without_replicas_since_ms: u64,
     pub(super) sync_counts: SyncCounts,
+    pub(super) overruled: Overruled,
 }
 
 impl Stream {
@@ -63,6 +65,7 @@ impl Stream {
             replicas: Replicas::default(),
             without_replicas_since_ms: now_ms,
             sync_counts: SyncCounts::default(),
+            overruled: Overruled::default(),
         }
     }
 

@@ -46,6 +46,7 @@ pub use self::aof::rewrite::{
     begin_due_aof_rewrite, replace_aofs, request_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
 };
 pub use self::aof::{Aof, State as AofState};
+pub use self::folders::unread::keep_data_files;
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::reconcile_slots;
 pub use self::rdb::ownership::{is_in_process, store_imported_slots, sync_imported_keys};

@@ -3,6 +3,7 @@
 use super::*;
 use crate::aof_full_disk::SmallDisk;
 use crate::aof_rewrite::rewrite;
+use crate::failover::overruled::kept;
 
 #[test]
 fn after_a_restart_of_all_a_master_with_an_older_aof_gives_way() {
@@ -309,4 +310,33 @@ fn a_member_that_was_cut_off_does_not_take_over_while_another_is_loading() {
         master.process.restart(&[]).unwrap();
     });
     await_master(&[master, newer, cut_off]).expect("DBSIZE", ":1001");
+}
+
+#[test]
+fn a_member_keeps_its_aofs_if_it_was_down_when_its_master_restarted_without_persistence() {
+    let [mut master, mut replica, witness] = ["", "--appendonly yes", "--cluster-witness yes"]
+        .map(|role| Member::start(2, &format!("{LAYOUT} --synchronous-replication no {role}")));
+    wait_until("it is created", || login(master.process.port).line("GROUP CREATE").text() == "OK");
+    [&replica, &witness].iter().for_each(|member| master.add(member));
+    master.await_info(&["group_voters:3", "group_can_fail_over:1"]);
+    master.expect("MSET a 1 b 2;WAITAOF 0 1 0", "*[:0, :1]");
+    [&mut replica, &mut master].iter_mut().for_each(|member| member.process.kill());
+    master.process.restart(&["--save", ""]).unwrap();
+    master.await_lead();
+    replica.process.restart(&["--masterauth", "word"]).unwrap();
+    replica.await_log("Finished with success");
+    master.expect("DBSIZE", ":0");
+
+    let mut reader = Member::start(2, "--bootstrap yes --appendonly yes");
+    reader.process.kill();
+    for core in 0..2 {
+        let [from, to] =
+            [&replica, &reader].map(|it| it.process.folder.join((it.process.port + core).to_string()));
+        let [aof] = &kept(&from)[..] else { panic!("{}", replica.process.log()) };
+        fs::remove_dir_all(&to).unwrap();
+        kit::copy_folder(aof, &to.join("appendonlydir"));
+    }
+    reader.process.restart(&[]).unwrap();
+    reader.await_log("Ready to accept");
+    reader.expect("MGET a b", "*[1, 2]");
 }

@@ -356,7 +356,7 @@ impl World {
                 }
                 self.nodes[i].following = Some((id, self.now + wait));
             }
-            Effect::ContinueAsMaster | Effect::HoldRepliesUntilSaved => {}
+            Effect::ContinueAsMaster | Effect::Overrule(_) | Effect::HoldRepliesUntilSaved => {}
             Effect::BecomeMaster => {
                 if let Some((master, _)) = self.nodes[i].following.take() {
                     self.promoted_with_keys(i, master);

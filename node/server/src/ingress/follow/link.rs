@@ -82,11 +82,12 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
             let is_unchanged = shared.position() == position && shared.source(task.id()).is_some();
             is_unchanged.then(|| shared.resume(id)).ok_or(Ended::Broken("the keys have changed".to_owned()))
         })?,
-        SyncReply::Full { place, payload } => {
+        SyncReply::Full { place, remark, payload } => {
             await_master(task).await?;
             let install = async |staged: &mut StagedLoad| {
                 let db = staged.stream_db();
-                change_keys(task, |core| install(core, staged), |shared| shared.restart(place, db)).await
+                change_keys(task, |core| install(core, staged, &remark), |shared| shared.restart(place, db))
+                    .await
             };
             connection.receive_snapshot(payload, install).await?
         }

@@ -9,7 +9,9 @@ use recovery::{DataFiles, entries};
 use runtime::clock;
 use runtime::log::warning;
 
+use crate::process::env::Env;
 use crate::process::folders::OWN_FOLDER_CONFIG;
+use crate::storage::aof::replacement::all_files;
 use crate::storage::folders;
 
 /// Names the files outside the `homes` of the cores, except those that this start `imports`.
@@ -90,6 +92,15 @@ pub(in crate::storage) fn keep(path: &Path) -> Result<String, String> {
         .and_then(|()| durable::sync_folder_of(&kept))
         .map_err(|e| cannot_keep(path, &e))?;
     Ok(kept.display().to_string())
+}
+
+/// Keeps the data files of these `cores`, which are about to get other keys. Returns the new names.
+///
+/// # Errors
+/// A message with the reason.
+pub fn keep_data_files(env: &Env, cores: &[u16]) -> Result<Vec<String>, String> {
+    let all = all_files(env);
+    cores.iter().flat_map(|core| all[usize::from(*core)].present()).map(|path| keep(path)).collect()
 }
 
 /// A name beside `path` that nothing has.

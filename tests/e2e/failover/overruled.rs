@@ -1,0 +1,78 @@
+//! A replica keeps its files if a restarted master may have older data.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kit::{Process, ringmaster, wait_until};
+
+use super::{QUICK_SYNC, ask, is_master, pair};
+use crate::nodes::attach;
+use crate::one_server::expect;
+
+/// What is kept in `folder`.
+pub(super) fn kept(folder: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    paths.filter(|path| path.to_string_lossy().contains(".kept-")).collect()
+}
+
+/// The value of `a` in the only snapshot that `replica` has kept.
+fn kept_value(replica: &Process) -> String {
+    let [file] = &kept(&replica.folder)[..] else { panic!("{}", replica.log()) };
+    let mut reader = ringmaster(1, &["--bootstrap", "yes"]);
+    reader.kill();
+    fs::copy(file, reader.folder.join("dump.rdb")).unwrap();
+    reader.restart(&[]).unwrap();
+    reader.connect_when_ok().line("GET a").text()
+}
+
+/// Starts `replica` again, and waits until it has what its master has.
+fn rejoin(replica: &mut Process) {
+    replica.restart(&[]).unwrap();
+    wait_until("the link is up", || replica.info("master_link_status") == "up");
+}
+
+#[test]
+fn a_replica_keeps_a_snapshot_that_is_newer_than_that_of_its_master() {
+    for is_newer in [true, false] {
+        let (mut master, mut replica) = pair();
+        for (value, by_master) in [("old", is_newer), ("new", !is_newer)] {
+            expect(&mut master.connect_when_ok(), &format!("SET a {value};WAIT 1 0"), ":1");
+            assert_eq!(ask(if by_master { master.port } else { replica.port }, "SAVE"), "OK");
+        }
+        [&mut replica, &mut master].into_iter().for_each(Process::kill);
+        master.restart(&[]).unwrap();
+        expect(&mut master.connect_when_ok(), "SET b 1", "+OK");
+        rejoin(&mut replica);
+        assert_eq!(master.info("sync_full"), "1");
+        if !is_newer {
+            return assert_eq!(kept(&replica.folder), [] as [PathBuf; 0]);
+        }
+        assert_eq!(kept_value(&replica), "new");
+
+        // The next full synchronization is an ordinary one.
+        expect(&mut master.connect_when_ok(), "SET b 2;WAIT 1 0", ":1");
+        replica.kill();
+        rejoin(&mut replica);
+        assert_eq!((master.info("sync_full").as_str(), kept(&replica.folder).len()), ("2", 1));
+    }
+}
+
+#[test]
+fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
+    let (mut master, mut older) = pair();
+    let mut newer = ringmaster(1, &[]);
+    attach(&newer, &master);
+    wait_until("the replicas know each other", || {
+        [&older, &newer].iter().all(|it| ask(it.port, "CLUSTER NODES").matches("slave").count() == 2)
+    });
+    for (value, replica) in [("old", &older), ("new", &newer)] {
+        expect(&mut master.connect_when_ok(), &format!("SET a {value};WAIT 2 0"), ":2");
+        expect(&mut replica.connect_when_ok(), "CLUSTER SAVECONFIG;SAVE", "+OK");
+    }
+    [&mut newer, &mut older, &mut master].into_iter().for_each(Process::kill);
+    older.restart(&QUICK_SYNC).unwrap();
+    wait_until("it takes over", || ask(older.port, "CLUSTER FAILOVER TAKEOVER") == "OK");
+    assert!(is_master(older.port));
+    rejoin(&mut newer);
+    assert_eq!(kept_value(&newer), "new");
+}
