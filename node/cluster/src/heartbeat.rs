@@ -90,7 +90,7 @@ impl Cluster {
         let gossip = about.iter().map(|node| self.gossip_entry(&self.nodes[*node], now)).collect();
         let mut beat = Heartbeat { kind, gossip, extensions: self.extensions(now) };
         if flag & (own_flag::STALE | own_flag::DECLINES) == own_flag::STALE {
-            beat.extensions.push(Extension::Loaded(self.loaded_position));
+            beat.extensions.push(Extension::Position(self.loaded_position));
         }
         self.packet_with(message_flag::EXTENSIONS, Body::Heartbeat(beat), |header| header.own_flags |= flag)
     }
@@ -199,7 +199,7 @@ impl Cluster {
             extensions.push(Extension::Zone(&node.zone));
         }
         extensions.extend(self.bans.remaining_s(now).map(|(id, ttl_s)| Extension::Forgotten(id, ttl_s)));
-        extensions.extend(self.announced_position().map(Extension::Loaded));
+        extensions.extend(self.announced_position().map(Extension::Position));
         extensions.push(Extension::ShardId(node.shard_id));
         extensions
     }

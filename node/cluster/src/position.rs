@@ -53,7 +53,7 @@ impl Heartbeat<'_> {
     /// The position of the sender's data, if it tells one and knows the generation.
     pub(crate) fn position(&self) -> Option<Position> {
         self.extensions.iter().find_map(|extension| match extension {
-            Extension::Loaded(position) if position.generation != 0 => Some(*position),
+            Extension::Position(position) if position.generation != 0 => Some(*position),
             _ => None,
         })
     }

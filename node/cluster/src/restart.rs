@@ -367,7 +367,7 @@ impl Cluster {
         own.generation != 0
             && !self.config.is_group
             && successor.slots.iter().all(|slot| self.loaded_slots.contains(slot))
-            && request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if continues(at)))
+            && request.extensions.iter().any(|it| matches!(it, Extension::Position(at) if continues(at)))
     }
 
     fn is_behind_snapshot(&self, request: &Heartbeat) -> bool {
@@ -375,7 +375,7 @@ impl Cluster {
         // Only a group never frees its backlog. Without one, the offset of a master can stand still while it writes.
         let outranks = |saved: Position| own.is_behind(saved) || own == saved && !self.config.is_group;
         let is_behind =
-            request.extensions.iter().any(|it| matches!(it, Extension::Loaded(at) if outranks(*at)));
+            request.extensions.iter().any(|it| matches!(it, Extension::Position(at) if outranks(*at)));
         if is_behind {
             probe::mark(Mark::ReplicaIsBehindSnapshot);
         }

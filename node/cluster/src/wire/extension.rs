@@ -24,7 +24,7 @@ const CLIENT_PORT: u16 = 6;
 const CLIENT_TLS_PORT: u16 = 7;
 const ZONE: u16 = 8;
 /// Far from the numbers that Redis and Valkey may take next.
-const LOADED: u16 = 0x7000;
+const POSITION: u16 = 0x7000;
 const HEADER: usize = 8;
 
 /// A ping extension.
@@ -51,7 +51,7 @@ pub enum Extension<'a> {
     /// The password with which Redis nodes log in to each other (Redis 8). It has the form of a node ID.
     Secret(NodeId),
     /// The position of the snapshot with which a master has restarted, or of the data of a replica in a group. Only to Ringmaster.
-    Loaded(Position),
+    Position(Position),
     /// An unknown type and its data.
     Unknown(u16, &'a [u8]),
 }
@@ -91,7 +91,7 @@ impl<'a> Extension<'a> {
                 let remaining_s: [u8; 8] = data.get(NODE_ID_LEN..)?.try_into().ok()?;
                 Extension::Forgotten(id()?, u64::from_be_bytes(remaining_s))
             }
-            LOADED => Extension::Loaded(Position { generation: number(0)?, offset: number(8)? }),
+            POSITION => Extension::Position(Position { generation: number(0)?, offset: number(8)? }),
             _ => return None,
         })
     }
@@ -127,11 +127,11 @@ impl<'a> Extension<'a> {
                 out.extend_from_slice(secret.as_bytes());
                 CLIENT_IPV4
             }
-            Extension::Loaded(position) => {
+            Extension::Position(position) => {
                 out.extend_from_slice(
                     [position.generation, position.offset].map(u64::to_be_bytes).as_flattened(),
                 );
-                LOADED
+                POSITION
             }
             Extension::Unknown(kind, data) => {
                 out.extend_from_slice(data);
@@ -163,7 +163,7 @@ mod tests {
             (SHARD_ID, &secret[..8]),
             (SHARD_ID, &secret),
             (FORGOTTEN, &secret[..24]),
-            (LOADED, &secret[..8]),
+            (POSITION, &secret[..8]),
         ];
         for (kind, data) in ids {
             let mut bytes = Vec::new();

@@ -89,7 +89,10 @@ pub fn may_lack_functions(core: &Core) -> bool {
         // It may have been a master that had lost its files, and has not got the libraries of its siblings yet.
         true if defers_to_siblings(core) => {
             let is_new = core.alignment.rank == Rank::Idle && core.shared.has_definitions.load(Relaxed);
-            is_new.then(|| probe::mark(Mark::DemotedCoreLacksFunction)).is_some()
+            if is_new {
+                probe::mark(Mark::DemotedCoreLacksFunction);
+            }
+            is_new
         }
         true => !core.scripting.runs_stored_libraries(),
         false => core.replication.is_replica() && !core.cluster.is_process_of_replicas(),

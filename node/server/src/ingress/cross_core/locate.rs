@@ -59,7 +59,12 @@ pub fn serves_settled(cluster: &Cluster, slot: Slot) -> bool {
 
 /// Whether the cluster is up, and no pause or migration holds commands back.
 pub fn holds_nothing_back(core: &Core) -> bool {
-    core.cluster.is_ok() && !core.pause.is_on() && !core.migration.holds_writes()
+    !core.pause.is_on() && serves_unless_paused(core)
+}
+
+/// The same apart from pauses.
+pub fn serves_unless_paused(core: &Core) -> bool {
+    core.cluster.is_ok() && !core.migration.holds_writes()
 }
 
 /// Whether a command for all cores must wait. Keys that are granted, or that MIGRATE is sending, would be seen twice.

@@ -32,7 +32,7 @@ pub use keys::run_data_across_cores;
 pub(super) use keys::{SplitCommand, keys_of, slot_of};
 use locate::confirm_owners;
 pub(super) use locate::counts_moving_keys;
-pub use locate::{admit_across_cores, holds_nothing_back, owner_of, serves_settled};
+pub use locate::{admit_across_cores, holds_nothing_back, owner_of, serves_settled, serves_unless_paused};
 pub use whole::check_script_write;
 
 use crate::client::connection::Client;

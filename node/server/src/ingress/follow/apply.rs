@@ -20,7 +20,7 @@ use crate::client::exec_context::ExecContext;
 use crate::client::reply_queue::to_bytes;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::ingress::cross_core::{keys_of, owner_of, serves_settled};
+use crate::ingress::cross_core::{keys_of, owner_of, serves_settled, serves_unless_paused};
 use crate::ingress::follow::commands::{Commands, Part};
 use crate::ingress::follow::piece::{Piece, Router, describe_failure};
 use crate::ingress::queued::is_message;
@@ -239,7 +239,7 @@ pub(super) fn takes_writes(core: &Core) -> bool {
             && core.shared.replication.with(|shared| shared.has_delayed_promotion())
     };
     let is_paused = core.pause.is_on() && !is_excused();
-    core.cluster.is_ok() && !is_paused && !core.migration.holds_writes() && !core.scripting.is_busy()
+    !is_paused && serves_unless_paused(core) && !core.scripting.is_busy()
 }
 
 fn imported_context(core: &Core, db: DbIndex, counts: bool) -> ExecContext {
