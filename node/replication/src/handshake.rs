@@ -21,6 +21,9 @@ const LINE_MAX: usize = 64 * 1024;
 /// The version that a replica announces: the newest one whose snapshots it can read.
 const VERSION: &[u8] = b"9.0.0";
 
+/// The capability for [`ReplicaInfo::keeps_files`].
+pub const KEEPS_FILES: &[u8] = b"keeps-files";
+
 /// What a replica tells its master about itself.
 #[derive(Debug, Clone, Default)]
 pub struct ReplicaInfo {
@@ -40,6 +43,8 @@ pub struct ReplicaInfo {
     pub fails_over: bool,
     /// Both are members of a group, so the master must not relay the connection.
     pub is_member: bool,
+    /// It has followed this master before, and would keep its files if that has restarted with older data.
+    pub keeps_files: bool,
 }
 
 /// The result of the handshake.
@@ -199,7 +204,7 @@ impl Handshake {
 
     /// Sends AUTH and the REPLCONF requests.
     fn send_replica_info(&mut self) {
-        let ReplicaInfo { user, password, port, ip, capability, .. } = self.greeting.clone();
+        let ReplicaInfo { user, password, port, ip, capability, keeps_files, .. } = self.greeting.clone();
         if !password.is_empty() {
             let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
             let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -210,8 +215,10 @@ impl Handshake {
         if !ip.is_empty() {
             self.conf("ip-address", &[b"ip-address", ip.as_bytes()]);
         }
-        let words = [&b"capa"[..], b"eof", b"capa", b"psync2", b"capa", capability.as_bytes()];
-        self.conf("capa", &words[..if capability.is_empty() { 4 } else { 6 }]);
+        let keeps_files = if keeps_files { KEEPS_FILES } else { b"" };
+        let names = [&b"eof"[..], b"psync2", capability.as_bytes(), keeps_files];
+        let words = names.into_iter().filter(|name| !name.is_empty()).flat_map(|name| [&b"capa"[..], name]);
+        self.conf("capa", &Vec::from_iter(words));
         self.conf("VERSION", &[b"version", VERSION]);
     }
 

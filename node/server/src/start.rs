@@ -372,7 +372,7 @@ async fn load_and_serve(core: Rc<RefCell<Core>>, source: Source, imports: bool) 
         align_at_start(&core).await;
     }
     if is_last {
-        follow::connect_at_start(&core.borrow());
+        follow::begin_at_start(&mut core.borrow_mut());
         if core.borrow().env.config().is_replicated() {
             group::files_loaded(&core).await;
         }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kit::{Process, ringmaster, wait_until};
+use kit::{Client, Process, free_ports, ringmaster, wait_until};
 
 use super::{QUICK_SYNC, ask, is_master, pair};
 use crate::nodes::attach;
@@ -75,4 +75,34 @@ fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
     assert!(is_master(older.port));
     rejoin(&mut newer);
     assert_eq!(kept_value(&newer), "new");
+}
+
+/// A process with one core, and the port of its ingress.
+fn standalone(more: &str) -> (Process, u16) {
+    let ingress = free_ports(1);
+    let line = format!("--bootstrap yes --ingress-port {ingress} --repl-diskless-sync-delay 0 {more}");
+    let process = ringmaster(1, &Vec::from_iter(line.split_whitespace()));
+    process.connect_when_ok();
+    (process, ingress)
+}
+
+#[test]
+fn a_replica_of_the_ingress_keeps_its_snapshot_only_if_the_master_has_lost_writes() {
+    let ((mut master, ingress), (replica, follower)) = (standalone(""), standalone(""));
+    let write = |lines: &str| expect(&mut Client::connect(ingress), &format!("{lines};WAIT 1 0"), ":1");
+    // REPLICAOF is meant to replace these keys.
+    expect(&mut Client::connect(follower), &format!("SET a own;SAVE;REPLICAOF 127.0.0.1 {ingress}"), "+OK");
+    write("SET a old");
+    assert_eq!(Client::connect(ingress).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
+    assert!(master.end());
+    master.restart(&[]).unwrap();
+    master.connect_when_ok();
+    write("SET a new");
+    assert_eq!(kept(&replica.folder), [] as [PathBuf; 0]);
+
+    assert_eq!(ask(follower, "SAVE"), "OK");
+    master.kill();
+    master.restart(&[]).unwrap();
+    wait_until("the replica has the older data", || ask(follower, "GET a") == "old");
+    assert_eq!(kept_value(&replica), "new");
 }

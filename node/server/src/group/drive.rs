@@ -71,7 +71,7 @@ fn announce_data(core: &mut Core, has_data: bool) {
     });
     let facts = shared.replication.with(|shared| member.facts(shared, config));
     member.cluster.set_replication(facts);
-    match is_witness || shared.group.lacks_log.load(SeqCst) {
+    match is_witness || shared.group.lacks_log() {
         // The announced offset does not go on from that of a snapshot.
         true if has_data && facts.position != Position::default() => member.cluster.unranked_data_loaded(now),
         // A replica that has synchronized with an idle master has the same offset as any snapshot.

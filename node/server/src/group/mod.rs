@@ -89,7 +89,6 @@ pub struct SharedGroup {
     /// The master's [`Cluster::stall_deadline`], or 0.
     stall_deadline: AtomicU64,
     report: Mutex<Vec<(String, String)>>,
-    /// Some core has started without a current AOF.
     lacks_log: AtomicBool,
 }
 
@@ -120,6 +119,11 @@ impl SharedGroup {
             .flat_map(|field| field.1.split(','))
             .filter_map(|part| part.strip_prefix("ip=")?.parse().ok())
             .collect()
+    }
+
+    /// Whether some core has started without a current AOF.
+    pub fn lacks_log(&self) -> bool {
+        self.lacks_log.load(SeqCst)
     }
 
     /// Notes whether a core has loaded an AOF that `is_current`.

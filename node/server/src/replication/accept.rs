@@ -3,7 +3,7 @@
 use base::NodeId;
 use base::probe::{self, Mark};
 use commands::{CommandResult, Error, error};
-use replication::FullSyncReason;
+use replication::{FullSyncReason, KEEPS_FILES};
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, routine, warning};
 
@@ -172,7 +172,9 @@ pub(super) fn take_acknowledgement(
     let scope = core.replication.scope_of(client.index());
     let has_loaded = core.replication.change(scope, |stream| {
         let replica = stream.replicas.get(core.env.index(), client.index())?;
-        stream.overruled.exempt(replica.node);
+        if !replica.has_acknowledged() {
+            stream.overruled.exempt(replica);
+        }
         replica.readiness = readiness;
         replica.acknowledge(acked, synced, core.env.steady_ms()).then(|| replica.name())
     });
@@ -282,6 +284,7 @@ fn configure(replica: &mut Replica, option: &[u8], value: &[u8]) -> Result<(), E
         b"ip-address" => replica.ip = String::from_utf8_lossy(value).into_owned(),
         b"capa" if value.eq_ignore_ascii_case(b"eof") => replica.supports_eof_marker = true,
         b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica.supports_new_id = true,
+        b"capa" if value == KEEPS_FILES => replica.keeps_files = true,
         b"capa" if let Some(id) = value.strip_prefix(NODE_CAPABILITY.as_bytes()) => {
             replica.node = NodeId::from_bytes(id).ok();
         }

@@ -256,7 +256,7 @@ fn start_full_sync(core: &mut Core, group: Group, producer: Producer) {
             (replica.stage, replica.cursor) = (ReplicaState::Receiving, offset);
             replica.note_seen(core.env.steady_ms());
             if replica.acknowledges {
-                let reply = format!("+FULLRESYNC {id} {offset}{}\r\n", stream.overruled.remark(replica.node));
+                let reply = format!("+FULLRESYNC {id} {offset}{}\r\n", stream.overruled.remark(replica));
                 write_to_replica(&mut core.clients, index, reply.as_bytes());
             }
         }

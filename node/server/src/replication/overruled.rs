@@ -1,56 +1,63 @@
 //! Keeps a full synchronization from destroying the newest copy of a shard.
 //!
 //! A master that goes on from a snapshot or from nothing cannot wait for its replicas for ever, nor always tell whose files are
-//! newer. So until a node has synchronized with it, it adds the position of those files to its FULLRESYNC reply. Unless that
+//! newer. So until a replica has synchronized with it, it adds the position of those files to its FULLRESYNC reply. Unless that
 //! covers the data of the replica, the replica keeps its files under other names.
 
-use base::NodeId;
 use base::probe::{self, Mark};
 use cluster::Position;
 use runtime::allocator;
 use runtime::log::warning;
 
 use crate::core::Core;
-use crate::replication::upstream::Lineage;
+use crate::replication::replicas::Replica;
 use crate::replication::{Ended, Replication, Scope};
 use crate::storage::keep_data_files;
 
-/// Precedes the position in the reply. Earlier versions ignore both.
+/// Precedes the position in the reply.
 const KEYWORD: &str = "overrules ";
+
+/// Replicas can come with ever new addresses. One beyond this number keeps its files once too often.
+const EXEMPT_MAX: usize = 1024;
 
 /// What a master knows about the copies that it may replace with older data.
 #[derive(Default)]
 pub(super) struct Overruled {
     /// The position of the files from which it has gone on.
     files: Option<Position>,
-    /// The nodes that have synchronized since. Any core may add to that of the process, so its memory is counted on none.
-    exempt: Vec<NodeId>,
+    /// The replicas that have synchronized since. Any core may change those of the process, so their memory is counted on none.
+    exempt: Vec<String>,
+}
+
+/// A replica that uses REPLICAOF has no node ID.
+fn identity(replica: &Replica) -> String {
+    replica.node.map_or_else(|| replica.name(), |node| node.to_string())
 }
 
 impl Overruled {
-    fn files_for(&self, node: Option<NodeId>) -> Option<Position> {
-        self.files.filter(|_| node.is_some_and(|node| !self.exempt.contains(&node)))
+    fn files_for(&self, replica: &Replica) -> Option<Position> {
+        self.files.filter(|_| !self.exempt.contains(&identity(replica)))
     }
 
-    /// What follows the offset in the FULLRESYNC reply to `node`.
-    pub(super) fn remark(&self, node: Option<NodeId>) -> String {
-        self.files_for(node).map(|files| format!(" {KEYWORD}{files}")).unwrap_or_default()
+    /// What follows the offset in the FULLRESYNC reply to `replica`.
+    pub(super) fn remark(&self, replica: &Replica) -> String {
+        let files = self.files_for(replica).filter(|_| replica.keeps_files);
+        files.map(|files| format!(" {KEYWORD}{files}")).unwrap_or_default()
     }
 
-    /// Notes that `node` has the data of this master.
-    pub(super) fn exempt(&mut self, node: Option<NodeId>) {
-        if self.files_for(node).is_some() {
-            allocator::uncounted(|| self.exempt.extend(node));
+    /// Notes that `replica` has the data of this master.
+    pub(super) fn exempt(&mut self, replica: &Replica) {
+        if self.exempt.len() < EXEMPT_MAX && self.files_for(replica).is_some() {
+            allocator::uncounted(|| self.exempt.push(identity(replica)));
         }
     }
 }
 
 impl Replication {
-    /// See [`cluster::Effect::Overrule`].
+    /// Notes that this master goes on from `files`, or with `None` from data that need no such care.
     pub fn overrule(&mut self, scope: Scope, files: Option<Position>) {
         self.change(scope, |stream| {
-            stream.overruled.files = files;
-            stream.overruled.exempt.clear();
+            allocator::uncounted(|| stream.overruled = Overruled { files, exempt: Vec::new() })
         });
     }
 }
@@ -69,9 +76,7 @@ pub fn keep_if_overruled(core: &mut Core, scope: Scope, remark: &str) -> Result<
     let has_keys = |core: &mut Core| !core.data.keys().are_empty();
     let has_keys =
         if scope == Scope::Core { has_keys(core) } else { core.on_cores(&cores, has_keys).contains(&true) };
-    let is_of_other_shard =
-        core.replication.upstream.as_ref().is_some_and(|it| it.lineage == Lineage::Foreign);
-    if !has_keys || is_of_other_shard || theirs.includes(own) {
+    if !has_keys || theirs.includes(own) {
         return Ok(());
     }
     probe::mark(Mark::OverruledReplicaKeepsFiles);

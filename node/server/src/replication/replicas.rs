@@ -92,6 +92,8 @@ pub struct Replica {
     pub(super) supports_eof_marker: bool,
     /// It supports a new replication ID when it resumes (`+CONTINUE` with an ID).
     pub(super) supports_new_id: bool,
+    /// See [`replication::ReplicaInfo::keeps_files`].
+    pub(super) keeps_files: bool,
     /// It used PSYNC, so it sends acknowledgements.
     pub(super) acknowledges: bool,
     /// It applies a replicated CLUSTER SETSLOT, as versions after 7.2 do.
@@ -188,6 +190,11 @@ impl Replica {
     /// The offset it has applied.
     pub fn acked(&self) -> u64 {
         self.acked.unwrap_or(0)
+    }
+
+    /// Whether it has sent any acknowledgement on this connection.
+    pub(super) fn has_acknowledged(&self) -> bool {
+        self.acked.is_some()
     }
 
     /// Whether it has applied the stream up to `offset`.

@@ -9,7 +9,7 @@ pub const OPEN_SLOTS: &str = "cluster-slot-states";
 /// The auxiliary field with the config epoch of the node that has saved a file, or 0 if a promotion outdates it anyway.
 pub const CONFIG_EPOCH: &str = "config-epoch";
 
-/// The auxiliary field with the [`cluster::Position`] of a member of a group.
+/// The auxiliary field with the [`cluster::Position`] in the stream of the process.
 pub const GROUP_POSITION: &str = "group-position";
 
 /// What to do with expired keys in a snapshot.

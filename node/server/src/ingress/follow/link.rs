@@ -72,7 +72,9 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     let (tls, cores) = (core.borrow().tls.to_master(), core.borrow().env.process().core_count());
     await_master(task).await?;
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
-    let greeting = greeting(&core.borrow());
+    // A new REPLICAOF is the order to replace the keys. The ID 0 is that of the directive.
+    let has_followed = task.with_source(|source| source.id == 0 || source.master.has_been_up())?;
+    let greeting = greeting(&core.borrow(), has_followed);
     // The target of a FAILOVER is the master from the moment at which it accepts, whatever then happens to the link.
     let (position, accepted) = (greeting.resume, async || end_failover(core, true).await);
     let answer = connection.shake_hands(greeting, accepted).await?;
@@ -98,7 +100,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
 }
 
 /// What the process tells the master about itself.
-fn greeting(core: &Core) -> ReplicaInfo {
+fn greeting(core: &Core, has_followed: bool) -> ReplicaInfo {
     let (config, own) = (core.env.config(), core.replication.replica_info(&core.env));
     let tls_port = if config.tls.replication { config.ringmaster.ingress_tls_port } else { 0 };
     let ports = [config.replication.replica_announce_port.of_core(0), tls_port, config.ingress_port()];
@@ -111,6 +113,7 @@ fn greeting(core: &Core) -> ReplicaInfo {
         None => (capability, config.replication.masterauth.clone()),
     };
     ReplicaInfo {
+        keeps_files: has_followed || is_member(core),
         port,
         resume,
         capability,

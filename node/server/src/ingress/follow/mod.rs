@@ -29,6 +29,7 @@ use runtime::log::{notice, warning};
 
 use crate::command::Obstacle;
 use crate::core::Core;
+use crate::replication::Scope;
 use crate::replication::process::{Address, Shared, Source, is_whole, serves_all_slots};
 use crate::scripts::{BUSY_SCRIPT, DEMOTED};
 use crate::{blocking, replication, storage};
@@ -109,6 +110,10 @@ fn switch_master(core: &mut Core, address: Option<Address>) {
     if !core.data.is_imported() {
         core.shared.replication.demotions().note(None, core.env.bus_now());
     }
+    let is_unlinked = |shared: &Shared| shared.master().is_some_and(|master| !master.has_been_up());
+    let files =
+        shared(core, |shared| (address.is_none() && is_unlinked(shared)).then(|| shared.data_position()));
+    core.replication.overrule(Scope::Process, files);
     change_source(core, address.is_some(), address);
     core.on_cores(&core.all_cores(), |core| core.adopt_config(version, config.clone()));
 }
@@ -137,8 +142,13 @@ fn change_source(core: &mut Core, is_imported: bool, address: Option<Address>) {
     id.into_iter().for_each(|id| core.spawn(move |core| link::run(core, id)));
 }
 
-/// After the data files are loaded: connects to the master that the configuration names, if any.
-pub fn connect_at_start(core: &Core) {
+/// After the data files are loaded: connects to the master that the configuration names, or goes on as one.
+pub fn begin_at_start(core: &mut Core) {
+    let config = core.env.config();
+    if core.shared.group.lacks_log() && config.master_address().is_none() && !config.is_replicated() {
+        let files = shared(core, |shared| shared.data_position());
+        core.replication.overrule(Scope::Process, Some(files));
+    }
     core.spawn(|core| link::run(core, 0));
 }
 

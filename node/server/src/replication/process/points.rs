@@ -16,7 +16,7 @@ pub(super) struct Points {
     pub(super) digest: Digest,
     /// The point from which the process has started as a master.
     start: Option<StreamPoint>,
-    /// The position of the RDB files that a member of a group has loaded. Nobody can resume from it.
+    /// The position of the RDB files that the process has loaded. Nobody can resume from it.
     loaded: Position,
 }
 

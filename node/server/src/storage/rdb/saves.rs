@@ -228,8 +228,8 @@ fn begin_snapshot<'a>(core: &mut Core, plan: &'a Plan, reports: &[Report]) -> Op
     let mut aux = core.replication.aux_fields(&core.cluster);
     aux.extend([("aof-base", b"0".to_vec()), (Holding::FIELD, holding.to_text().into_bytes())]);
     aux.push((CONFIG_EPOCH, core.cluster.epoch_of_data().to_string().into_bytes()));
-    if core.env.config().is_replicated() {
-        let position = core.shared.replication.with(|shared| shared.data_position());
+    let position = core.shared.replication.with(|shared| shared.data_position());
+    if core.env.config().is_replicated() || position.generation != 0 {
         aux.push((GROUP_POSITION, position.to_string().into_bytes()));
     }
     let omits_keys =
