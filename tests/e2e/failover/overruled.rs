@@ -100,7 +100,7 @@ fn a_replica_of_the_ingress_keeps_its_snapshot_only_if_the_master_has_lost_write
     write("SET a new");
     assert_eq!(kept(&replica.folder), [] as [PathBuf; 0]);
 
-    assert_eq!(ask(follower, "SAVE"), "OK");
+    assert_eq!(Client::connect(follower).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
     master.kill();
     master.restart(&[]).unwrap();
     wait_until("the replica has the older data", || ask(follower, "GET a") == "old");

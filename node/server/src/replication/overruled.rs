@@ -12,7 +12,7 @@ use runtime::log::warning;
 use crate::core::Core;
 use crate::replication::replicas::Replica;
 use crate::replication::{Ended, Replication, Scope};
-use crate::storage::keep_data_files;
+use crate::storage::{self, keep_data_files, save_despite_running};
 
 /// Precedes the position in the reply.
 const KEYWORD: &str = "overrules ";
@@ -80,6 +80,13 @@ pub fn keep_if_overruled(core: &mut Core, scope: Scope, remark: &str) -> Result<
         return Ok(());
     }
     probe::mark(Mark::OverruledReplicaKeepsFiles);
+    let persistence = &core.env.config().persistence;
+    // For one core it would stall the masters among its siblings.
+    if scope == Scope::Process && !persistence.appendonly && !persistence.save.is_empty() {
+        save_despite_running(core, storage::Scope::Changed).map_err(|_| {
+            Ended::Unusable("its data may be older, and those of this replica cannot be saved".into())
+        })?;
+    }
     let kept = keep_data_files(&core.env, &cores).map_err(Ended::Unusable)?;
     if !kept.is_empty() {
         warning!(
