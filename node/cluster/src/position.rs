@@ -23,10 +23,9 @@ impl Position {
         Some(Position { generation: generation.parse().ok()?, offset: offset.parse().ok()? })
     }
 
-    /// Whether data at this position are known to have all writes of those at `other`. A later generation may have begun
-    /// without them.
+    /// Whether data at this position are known to be at least as recent as those at `other`.
     pub fn includes(self, other: Position) -> bool {
-        self.generation != 0 && self.generation == other.generation && self.offset >= other.offset
+        other.generation != 0 && other <= self
     }
 
     /// Whether a replica at this position is behind a `snapshot`. If it has followed Redis or Valkey, only the offsets tell.

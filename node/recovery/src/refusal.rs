@@ -161,8 +161,8 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
         *mismatch;
     let Home { log, node, has_manifest, .. } = &homes[usize::from(core)];
     let as_is = "set load-mismatched-files to as-is for one start: each core then loads what it has, and transactions may be incomplete";
-    let rewind =
-        "set load-mismatched-files to rewind for one start, which takes all cores back to that point";
+    let rewind = "set load-mismatched-files to rewind for one start, which takes all cores back to that point, unless a \
+                  rewrite or a slot migration has finished since";
     let (last, size) = match &log.tail {
         Some(tail) => (tail.path.clone(), tail.end.valid),
         None => log.files.last().cloned().unwrap_or_default(),
@@ -171,7 +171,7 @@ pub(crate) fn mismatch(mismatch: &Mismatch, homes: &[Home]) -> Refusal {
     let (what, way_out, summary) = match mismatch {
         Mismatch::OtherRun { found: Some(own), witness, run, .. } if !log.is_corrupt() && own.node == *node && own.run < *run => (
             format!("is older than that of core {witness}, or truncated: {end}, before the last start"),
-            format!("{rewind}, unless a rewrite or a slot migration has finished since. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
+            format!("{rewind}. Or {as_is}. Or set appendonly to no, which loads the last snapshot"),
             format!("is truncated, or older than that of core {witness}"),
         ),
         // A damaged log lacks the run only if a rewrite keeps the others from going back as far.

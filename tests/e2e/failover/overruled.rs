@@ -6,8 +6,15 @@ use std::path::{Path, PathBuf};
 use kit::{Client, Process, free_ports, ringmaster, wait_until};
 
 use super::{QUICK_SYNC, ask, is_master, pair};
+use crate::aof_full_disk::SmallDisk;
 use crate::nodes::attach;
 use crate::one_server::expect;
+
+const SAVE_POINTS: [&str; 2] = ["--save", "3600 1"];
+
+fn set_save_points(port: u16) {
+    assert_eq!(Client::connect(port).call(&["CONFIG", "SET", "save", SAVE_POINTS[1]]).text(), "OK");
+}
 
 /// What is kept in `folder`.
 pub(super) fn kept(folder: &Path) -> Vec<PathBuf> {
@@ -15,19 +22,23 @@ pub(super) fn kept(folder: &Path) -> Vec<PathBuf> {
     paths.filter(|path| path.to_string_lossy().contains(".kept-")).collect()
 }
 
-/// The value of `a` in the only snapshot that `replica` has kept.
+/// The value of `a` in the only copy that `replica` has kept.
 fn kept_value(replica: &Process) -> String {
     let [file] = &kept(&replica.folder)[..] else { panic!("{}", replica.log()) };
     let mut reader = ringmaster(1, &["--bootstrap", "yes"]);
     reader.kill();
-    fs::copy(file, reader.folder.join("dump.rdb")).unwrap();
-    reader.restart(&[]).unwrap();
+    if file.is_dir() {
+        kit::copy_folder(file, &reader.aof_folder());
+    } else {
+        fs::copy(file, reader.folder.join("dump.rdb")).unwrap();
+    }
+    reader.restart(&["--appendonly", "yes"]).unwrap();
     reader.connect_when_ok().line("GET a").text()
 }
 
 /// Starts `replica` again, and waits until it has what its master has.
 fn rejoin(replica: &mut Process) {
-    replica.restart(&[]).unwrap();
+    replica.restart(&SAVE_POINTS).unwrap();
     wait_until("the link is up", || replica.info("master_link_status") == "up");
 }
 
@@ -62,8 +73,9 @@ fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
     let (mut master, mut older) = pair();
     let mut newer = ringmaster(1, &[]);
     attach(&newer, &master);
+    let id = ask(master.port, "CLUSTER MYID");
     wait_until("the replicas know each other", || {
-        [&older, &newer].iter().all(|it| ask(it.port, "CLUSTER NODES").matches("slave").count() == 2)
+        [&older, &newer].iter().all(|it| ask(it.port, "CLUSTER NODES").matches(&id).count() == 3)
     });
     for (value, replica) in [("old", &older), ("new", &newer)] {
         expect(&mut master.connect_when_ok(), &format!("SET a {value};WAIT 2 0"), ":2");
@@ -82,7 +94,7 @@ fn standalone(more: &str) -> (Process, u16) {
     let ingress = free_ports(1);
     let line = format!("--bootstrap yes --ingress-port {ingress} --repl-diskless-sync-delay 0 {more}");
     let process = ringmaster(1, &Vec::from_iter(line.split_whitespace()));
-    process.connect_when_ok();
+    wait_until("it is ready", || process.log().contains("Ready to accept"));
     (process, ingress)
 }
 
@@ -90,19 +102,91 @@ fn standalone(more: &str) -> (Process, u16) {
 fn a_replica_of_the_ingress_keeps_its_snapshot_only_if_the_master_has_lost_writes() {
     let ((mut master, ingress), (replica, follower)) = (standalone(""), standalone(""));
     let write = |lines: &str| expect(&mut Client::connect(ingress), &format!("{lines};WAIT 1 0"), ":1");
+    set_save_points(follower);
     // REPLICAOF is meant to replace these keys.
     expect(&mut Client::connect(follower), &format!("SET a own;SAVE;REPLICAOF 127.0.0.1 {ingress}"), "+OK");
     write("SET a old");
-    assert_eq!(Client::connect(ingress).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
+    set_save_points(ingress);
     assert!(master.end());
     master.restart(&[]).unwrap();
     master.connect_when_ok();
     write("SET a new");
     assert_eq!(kept(&replica.folder), [] as [PathBuf; 0]);
 
-    assert_eq!(Client::connect(follower).call(&["CONFIG", "SET", "save", "3600 1"]).text(), "OK");
     master.kill();
     master.restart(&[]).unwrap();
     wait_until("the replica has the older data", || ask(follower, "GET a") == "old");
     assert_eq!(kept_value(&replica), "new");
+}
+
+#[test]
+fn a_clean_restart_of_an_idle_master_leaves_no_copy() {
+    let (mut master, ingress) = standalone("--repl-ping-replica-period 1");
+    let (replica, follower) = standalone(&format!("--replicaof 127.0.0.1 {ingress}"));
+    expect(&mut Client::connect(ingress), "SET a 1;WAIT 1 0;SAVE", "+OK");
+    set_save_points(follower);
+    let offset = || Client::connect(follower).info("slave_repl_offset");
+    let saved = offset();
+    wait_until("a ping has moved the offset", || offset() != saved);
+    Client::connect(ingress).send(b"SHUTDOWN SAVE\r\n");
+    assert!(master.wait_for_end());
+    master.restart(&[]).unwrap();
+    wait_until("it has synchronized again", || replica.log().matches("Finished with success").count() == 2);
+    assert_eq!(kept(&replica.folder), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn a_clean_restart_of_a_shard_leaves_no_copy() {
+    let (mut former, mut successor) = pair();
+    expect(&mut former.connect_when_ok(), "SET a 1;WAIT 1 0", ":1");
+    // The former master must end with the replication ID from before its handover.
+    assert_eq!(ask(successor.port, "ACL SETUSER default -psync -sync"), "OK");
+    for process in [&mut former, &mut successor] {
+        Client::connect(process.port).send(b"SHUTDOWN SAVE\r\n");
+        assert!(process.wait_for_end());
+    }
+    successor.restart(&QUICK_SYNC).unwrap();
+    expect(&mut successor.connect_when_ok(), "SET b 1", "+OK");
+    rejoin(&mut former);
+    assert_eq!(kept(&former.folder), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn the_end_of_a_chain_keeps_the_keys_that_its_first_aof_lacks() {
+    let (mut master, ingress) = standalone("");
+    let (_middle, relay) = standalone(&format!("--replicaof 127.0.0.1 {ingress}"));
+    expect(&mut Client::connect(ingress), "SET a new;WAIT 1 0", ":1");
+    let (last, end) = standalone("--appendonly yes");
+    // The rewrite after the synchronization sits this out, even if the setting changes.
+    assert_eq!(ask(end, "CONFIG SET rdb-key-save-delay 100000000"), "OK");
+    assert_eq!(ask(end, &format!("REPLICAOF 127.0.0.1 {relay}")), "OK");
+    wait_until("it has the key", || ask(end, "GET a") == "new");
+    master.kill();
+    assert_eq!(ask(end, "CONFIG SET rdb-key-save-delay 0"), "OK");
+    master.restart(&[]).unwrap();
+    wait_until("it has lost the key", || Client::connect(end).line("DBSIZE").to_string() == ":0");
+    assert_eq!(kept_value(&last), "new");
+}
+
+#[test]
+fn a_replica_that_cannot_keep_a_copy_stops_until_it_can() {
+    let Some(disk) = SmallDisk::new(1 << 18) else { return };
+    let (mut master, ingress) = standalone("");
+    let order = format!("REPLICAOF 127.0.0.1 {ingress}");
+    let (replica, follower) = standalone(&format!("--dir {} --rdbcompression no", disk.path()));
+    set_save_points(follower);
+    assert_eq!(ask(follower, &order), "OK");
+    Client::connect(ingress).call(&["SET", "a", &"x".repeat(1 << 19)]);
+    let length = || Client::connect(follower).line("STRLEN a").to_string();
+    wait_until("it has the key", || length() != ":0");
+    master.kill();
+    master.restart(&[]).unwrap();
+    wait_until("it stops", || replica.log().contains("No space left on device. REPLICAOF starts it again"));
+    assert_eq!(length(), ":524288");
+
+    disk.grow();
+    assert_eq!(ask(follower, &order), "OK");
+    wait_until("it has the data of its master", || length() == ":0");
+    let [copy] = &kept(Path::new(&disk.path()))[..] else { panic!("{}", replica.log()) };
+    assert!(fs::metadata(copy).unwrap().len() > 1 << 19);
 }

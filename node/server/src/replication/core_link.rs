@@ -121,7 +121,7 @@ async fn install(
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();
-    keep_if_overruled(core, Scope::Core, remark)?;
+    keep_if_overruled(core, Scope::Core, place, remark)?;
     core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;

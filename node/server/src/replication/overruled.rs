@@ -2,20 +2,25 @@
 //!
 //! A master that goes on from a snapshot or from nothing cannot wait for its replicas for ever, nor always tell whose files are
 //! newer. So until a replica has synchronized with it, it adds the position of those files to its FULLRESYNC reply. Unless that
-//! covers the data of the replica, the replica keeps its files under other names.
+//! covers the data of the replica, the replica keeps a copy.
 
 use base::probe::{self, Mark};
 use cluster::Position;
+use replication::Id;
 use runtime::allocator;
 use runtime::log::warning;
 
+use crate::coordinator::Cores;
 use crate::core::Core;
+use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Replica;
 use crate::replication::{Ended, Replication, Scope};
-use crate::storage::{self, keep_data_files, save_despite_running};
+use crate::storage::{has_current_aof, keep_copy};
 
 /// Precedes the position in the reply.
 const KEYWORD: &str = "overrules ";
+
+const CAUSE: &str = "The PRIMARY has restarted with data that may be older than that of this replica";
 
 /// Replicas can come with ever new addresses. One beyond this number keeps its files once too often.
 const EXEMPT_MAX: usize = 1024;
@@ -62,38 +67,47 @@ impl Replication {
     }
 }
 
-/// Call this just before a snapshot replaces the keys, with the `remark` of its FULLRESYNC reply. For the process, all cores
-/// must be held.
+/// Call this just before a snapshot replaces the keys, with the `place` and the `remark` of its FULLRESYNC reply. For the
+/// process, all cores must be held.
 ///
 /// # Errors
-/// The files cannot be kept, so the keys must stay.
-pub fn keep_if_overruled(core: &mut Core, scope: Scope, remark: &str) -> Result<(), Ended> {
+/// The data cannot be kept, so they must stay.
+pub fn keep_if_overruled(
+    core: &mut Core,
+    scope: Scope,
+    place: Option<(Id, u64)>,
+    remark: &str,
+) -> Result<(), Ended> {
     let Some(theirs) = remark.strip_prefix(KEYWORD).and_then(Position::parse) else { return Ok(()) };
     let (own, cores) = match scope {
-        Scope::Core => (core.replication.stream.position(), [core.env.index()].into_iter().collect()),
+        Scope::Core => (core.replication.stream.position(), Cores::from_iter([core.env.index()])),
         Scope::Process => (core.replication.process.with(|shared| shared.data_position()), core.all_cores()),
     };
-    let has_keys = |core: &mut Core| !core.data.keys().are_empty();
-    let has_keys =
-        if scope == Scope::Core { has_keys(core) } else { core.on_cores(&cores, has_keys).contains(&true) };
-    if !has_keys || theirs.includes(own) {
+    // The link may have broken before the master has heard of the last synchronization.
+    if own.generation != 0 && place.is_some_and(|(id, _)| id.generation() == own.generation) {
+        return Ok(());
+    }
+    // Its own replicas may have the only files.
+    core.replication.overrule(scope, Some(theirs));
+    let persistence = &core.env.config().persistence;
+    let is_persistent = persistence.appendonly || !persistence.save.is_empty();
+    let has_keys = core.on_cores(&cores, |core| !core.data.keys().are_empty()).contains(&true);
+    if !is_persistent || !has_keys || theirs.includes(own) {
         return Ok(());
     }
     probe::mark(Mark::OverruledReplicaKeepsFiles);
-    let persistence = &core.env.config().persistence;
-    // For one core it would stall the masters among its siblings.
-    if scope == Scope::Process && !persistence.appendonly && !persistence.save.is_empty() {
-        save_despite_running(core, storage::Scope::Changed).map_err(|_| {
-            Ended::Unusable("its data may be older, and those of this replica cannot be saved".into())
-        })?;
+    // The files of all cores must be of one kind, or no start could load them together.
+    let (uses_aof, time) =
+        (!core.on_cores(&cores, |core| has_current_aof(core)).contains(&false), core.env.now_ms());
+    let kept = core.on_cores(&cores, |core| Parcel::copy_of(keep_copy(core, uses_aof, time)));
+    match Vec::from_iter(kept.into_iter().map(Parcel::open)).into_iter().collect::<Result<Vec<_>, _>>() {
+        Ok(kept) => {
+            warning!(
+                "{CAUSE}. The previous data is kept as {}. Delete it if no writes are missing.",
+                kept.join(", ")
+            );
+            Ok(())
+        }
+        Err(why) => Err(Ended::Unusable(format!("{CAUSE}, and {why}"))),
     }
-    let kept = keep_data_files(&core.env, &cores).map_err(Ended::Unusable)?;
-    if !kept.is_empty() {
-        warning!(
-            "The PRIMARY has restarted from data that may be older than those of this replica, and replaces them. The \
-             previous files are kept as {}. Delete them if no writes are missing.",
-            kept.join(", ")
-        );
-    }
-    Ok(())
 }

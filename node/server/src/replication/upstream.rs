@@ -115,7 +115,15 @@ impl Source {
     /// A master to which there has been no link yet.
     pub fn new(address: Address) -> Source {
         let master = MasterReport::new(address);
-        Source { id: random_u64(), master, socket: None, is_applying: false, delays: 0, delayed_at: None }
+        Source {
+            id: random_u64(),
+            master,
+            socket: None,
+            is_applying: false,
+            replaces_own_keys: false,
+            delays: 0,
+            delayed_at: None,
+        }
     }
 
     /// Whether the kernel has bytes of the master that are still to be read.

@@ -8,6 +8,7 @@
 //! - `aof`: the append-only file, [`Aof`].
 //! - `streams`: opens large files on the storage threads.
 //! - `recovery`: at a start, carries out the plan that makes the files of all cores of one state.
+//! - `kept_copy`: puts the data of a core aside before they are replaced.
 //! - `startup`: loads the data of a core at a start.
 //! - `handlers`, `debug`, `info`: the commands and the INFO fields.
 
@@ -16,6 +17,7 @@ pub mod debug;
 pub mod folders;
 pub mod handlers;
 pub mod info;
+mod kept_copy;
 mod load_options;
 mod load_progress;
 mod process_load;
@@ -29,6 +31,7 @@ mod streams;
 mod tests;
 
 pub use self::recovery::recover_files;
+pub use kept_copy::{has_current_aof, keep_copy};
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{LOADING, LoadState, Loading, shows_old_data};
 pub use snapshots::{
@@ -46,7 +49,6 @@ pub use self::aof::rewrite::{
     begin_due_aof_rewrite, replace_aofs, request_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
 };
 pub use self::aof::{Aof, State as AofState};
-pub use self::folders::unread::keep_data_files;
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::reconcile_slots;
 pub use self::rdb::ownership::{is_in_process, store_imported_slots, sync_imported_keys};

@@ -72,8 +72,7 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
     let (tls, cores) = (core.borrow().tls.to_master(), core.borrow().env.process().core_count());
     await_master(task).await?;
     let mut connection = task.connect(tls, READ_BYTES * cores).await?;
-    // A new REPLICAOF is the order to replace the keys. The ID 0 is that of the directive.
-    let has_followed = task.with_source(|source| source.id == 0 || source.master.has_been_up())?;
+    let has_followed = task.with_source(|source| !source.replaces_own_keys || source.master.has_been_up())?;
     let greeting = greeting(&core.borrow(), has_followed);
     // The target of a FAILOVER is the master from the moment at which it accepts, whatever then happens to the link.
     let (position, accepted) = (greeting.resume, async || end_failover(core, true).await);
@@ -88,8 +87,12 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
             await_master(task).await?;
             let install = async |staged: &mut StagedLoad| {
                 let db = staged.stream_db();
-                change_keys(task, |core| install(core, staged, &remark), |shared| shared.restart(place, db))
-                    .await
+                change_keys(
+                    task,
+                    |core| install(core, staged, place, &remark),
+                    |shared| shared.restart(place, db),
+                )
+                .await
             };
             connection.receive_snapshot(payload, install).await?
         }

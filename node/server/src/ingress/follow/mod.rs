@@ -134,7 +134,12 @@ fn change_source(core: &mut Core, is_imported: bool, address: Option<Address>) {
         notice!("A slot is being moved with MIGRATE. A full synchronization will end that.");
         core.replication.change_process(Shared::break_history);
     }
-    let (source, now_ms) = (address.map(Source::new), core.env.steady_ms());
+    let source = address.map(|address| {
+        let mut source = Source::new(address);
+        source.replaces_own_keys = !core.data.is_imported();
+        source
+    });
+    let now_ms = core.env.steady_ms();
     let id = source.as_ref().map(|source| source.id);
     let is_promoted = core.data.is_imported() && !is_imported;
     core.replication.change_process(|shared| shared.set_source(source, is_promoted, now_ms));

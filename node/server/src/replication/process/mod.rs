@@ -92,6 +92,8 @@ pub struct Source {
     pub socket: Option<Socket>,
     /// The link may have whole commands to apply. The rest of a torn one may never come.
     pub is_applying: bool,
+    /// A master has got REPLICAOF, which is the order to give up its keys.
+    pub replaces_own_keys: bool,
     /// How often in a row a promotion has found the stream not applied.
     pub(super) delays: u32,
     /// When one has last found that.

@@ -46,7 +46,7 @@ impl State {
 pub(super) struct Replacement(Mutex<State>);
 
 /// The files of each core.
-pub(in crate::storage) fn all_files(env: &Env) -> Vec<DataFiles> {
+pub(super) fn all_files(env: &Env) -> Vec<DataFiles> {
     env.process()
         .cores()
         .iter()

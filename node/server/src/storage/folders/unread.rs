@@ -9,9 +9,7 @@ use recovery::{DataFiles, entries};
 use runtime::clock;
 use runtime::log::warning;
 
-use crate::process::env::Env;
 use crate::process::folders::OWN_FOLDER_CONFIG;
-use crate::storage::aof::replacement::all_files;
 use crate::storage::folders;
 
 /// Names the files outside the `homes` of the cores, except those that this start `imports`.
@@ -75,32 +73,26 @@ pub fn set_aside(path: &Path, why: &str) -> Result<(), String> {
 /// a file, which may yet be loaded, and moves a folder.
 pub(in crate::storage) fn keep(path: &Path) -> Result<String, String> {
     let kept = kept_name(path);
+    keep_as(path, &kept).map(|()| kept.display().to_string()).map_err(|e| cannot_keep(path, &e))
+}
+
+/// The same with a given name.
+pub(in crate::storage) fn keep_as(path: &Path, kept: &Path) -> io::Result<()> {
     let link = || {
         if !path.is_dir() {
-            return fs::hard_link(path, &kept);
+            return fs::hard_link(path, kept);
         }
-        fs::create_dir(&kept)?;
+        fs::create_dir(kept)?;
         let mut files = entries(path).filter(|file| file.is_file());
         files.try_for_each(|file| fs::hard_link(&file, kept.join(file.file_name().unwrap_or_default())))?;
-        fs::File::open(&kept)?.sync_all()
+        fs::File::open(kept)?.sync_all()
     };
     link()
         .or_else(|_| match path.is_dir() {
-            true => fs::rename(path, &kept),
-            false => fs::copy(path, &kept).and_then(|_| fs::File::open(&kept)?.sync_all()),
+            true => fs::rename(path, kept),
+            false => fs::copy(path, kept).and_then(|_| fs::File::open(kept)?.sync_all()),
         })
-        .and_then(|()| durable::sync_folder_of(&kept))
-        .map_err(|e| cannot_keep(path, &e))?;
-    Ok(kept.display().to_string())
-}
-
-/// Keeps the data files of these `cores`, which are about to get other keys. Returns the new names.
-///
-/// # Errors
-/// A message with the reason.
-pub fn keep_data_files(env: &Env, cores: &[u16]) -> Result<Vec<String>, String> {
-    let all = all_files(env);
-    cores.iter().flat_map(|core| all[usize::from(*core)].present()).map(|path| keep(path)).collect()
+        .and_then(|()| durable::sync_folder_of(kept))
 }
 
 /// A name beside `path` that nothing has.

@@ -19,13 +19,11 @@ use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
-use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
-use crate::storage::rdb::files::write_and_rename;
+use crate::storage::kept_copy::write_snapshot;
 use crate::storage::rdb::load::read_slots;
 use crate::storage::rdb::ownership::{foreign_slots, has_keys_in};
 use crate::storage::rdb::search::Search;
-use crate::storage::snapshots::begin_snapshot;
-use crate::storage::{StagedLoad, is_in_process, rdb_file, slots_where, temporary_path};
+use crate::storage::{StagedLoad, is_in_process, rdb_file, slots_where};
 use crate::writes::{delete_slots, remove_slots};
 
 /// The time between two checks of what a starting core waits for.
@@ -194,12 +192,7 @@ fn keep_aside(core: &mut Core, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
     let written = if core.saves.is_loaded && std::fs::hard_link(rdb_file(&core.env), &kept).is_ok() {
         durable::sync_folder_of(&kept)
     } else {
-        let slots = Some(slots_where(|slot| slots.contains(slot)));
-        let options =
-            SnapshotOptions { slots, aux: Vec::new(), functions: Vec::new(), on_flush: OnFlush::Cancel };
-        let id = begin_snapshot(core, options);
-        let temporary = temporary_path(&core.env, &core.cluster, "temp", id.number(), "rdb");
-        write_and_rename(core, id, &temporary, &kept)
+        write_snapshot(core, Some(slots_where(|slot| slots.contains(slot))), &kept)
     };
     let outcome = match &written {
         Ok(()) => format!("They are kept in {}", kept.display()),

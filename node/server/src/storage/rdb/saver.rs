@@ -14,7 +14,7 @@ use crate::storage::rdb::commit::SaveOutcome;
 use crate::storage::rdb_file;
 
 /// The source code of each function library.
-pub(super) fn saved_functions(scripting: &Scripting) -> Vec<Bytes> {
+pub(in crate::storage) fn saved_functions(scripting: &Scripting) -> Vec<Bytes> {
     scripting.library_codes().cloned().collect()
 }
 
