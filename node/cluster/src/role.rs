@@ -6,6 +6,7 @@ use crate::candidacy::Progress;
 use crate::effects::Effect;
 use crate::handover::slot_count_text;
 use crate::node::{Flags, NodeIndex};
+use crate::position::Position;
 use crate::state::Cluster;
 use crate::voting::UsedEpochs;
 use crate::wire::Header;
@@ -270,7 +271,10 @@ impl Cluster {
         self.used_epochs = UsedEpochs::up_to(self.current_epoch.max(self.last_vote_epoch));
         self.following = None;
         self.effects.push_back(Effect::BecomeMaster);
-        self.effects.push_back(Effect::Overrule((!self.has_live_data).then_some(self.replication.position)));
+        // With the offset 0, the position may be that of another shard.
+        let files =
+            if self.replication.offset == 0 { Position::default() } else { self.replication.position };
+        self.effects.push_back(Effect::Overrule(Some(files).filter(|_| !self.has_live_data)));
         (self.promoted_at, self.was_absent) = (now, false);
         self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();

@@ -483,3 +483,13 @@ fn force_does_not_wait_for_a_master_that_has_failed() {
     net.kill(0);
     assert!(time_to_promotion(&mut net) < 2000);
 }
+
+#[test]
+fn a_replica_that_takes_over_with_the_keys_of_another_shard_has_no_position_in_this_one() {
+    let mut net = Net::cluster(3, 3);
+    net.generations.insert(4, 7);
+    net.advance(100);
+    net.ok(4, &format!("replicate {}", net.id(0)));
+    net.ok(4, "failover takeover");
+    assert!(net.seen.contains(&(4, Effect::Overrule(Some(cluster::Position::default())))));
+}
