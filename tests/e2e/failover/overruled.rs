@@ -184,6 +184,10 @@ fn a_replica_that_cannot_keep_a_copy_stops_until_it_can() {
     wait_until("it stops", || replica.log().contains("No space left on device. REPLICAOF starts it again"));
     assert_eq!(length(), ":524288");
 
+    // By its next snapshot, the master seems to be ahead.
+    set_save_points(ingress);
+    assert!(master.end());
+    master.restart(&[]).unwrap();
     disk.grow();
     assert_eq!(ask(follower, &order), "OK");
     wait_until("it has the data of its master", || length() == ":0");

@@ -55,6 +55,7 @@ impl Cluster {
                 "No majority of the voters answers."
             }
             _ if self.may_be_stale() => "Waiting for a replica that may have newer data.",
+            _ if self.replication.left_behind => "Replication has stopped on this member. Its log tells why.",
             _ if has_master => "",
             _ if self.master().is_none_or(answers) => "Waiting for a master to take up its role.",
             _ => {

@@ -49,6 +49,8 @@ pub(super) struct Member {
     pub(super) joining: Joining,
     /// The state machine has had an event.
     pub(super) has_news: bool,
+    /// It follows its master no longer.
+    is_stopped: bool,
     pub(super) next_run: u64,
     /// The versions of the configuration and of the users that the state machine has.
     pub(super) versions: Option<(u64, u64)>,
@@ -91,6 +93,7 @@ impl Member {
             last_acked: now,
             joining: Joining::default(),
             has_news: true,
+            is_stopped: false,
             next_run: 0,
             versions: None,
         }
@@ -140,6 +143,7 @@ impl Member {
             self.last_acked = self.last_acked.max(self.last_seen);
         }
         let left_behind = master.as_ref().is_some_and(|master| master.stopped.is_some());
+        self.has_news |= std::mem::replace(&mut self.is_stopped, left_behind) != left_behind;
         let offset = shared.offset().max(self.has_copy().into()) as i64;
         cluster::Replication {
             offset,

@@ -19,7 +19,7 @@ use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
 use crate::replication::replicas::NODE_CAPABILITY;
 use crate::replication::role::role_changed;
 use crate::replication::upstream::Lineage;
-use crate::replication::{Link, Scope, keep_if_overruled, random_id};
+use crate::replication::{Link, Scope, keep_copy_if_due, random_id};
 use crate::scheduler::INTERVAL;
 use crate::storage::{ExistingKeys, StagedLoad, restart_aof};
 
@@ -87,6 +87,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
             }
         }
         SyncReply::Full { place, remark, payload } => {
+            core.borrow_mut().replication.note_remark(Scope::Core, place, &remark);
             core.borrow_mut().replication.drop_foreign_history(place);
             // No key is evicted for the second keyspace. Instead, the cores of a process with `maxmemory` take turns.
             let shared = core.borrow().shared.clone();
@@ -98,8 +99,7 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
                 probe::mark(Mark::SyncWaitsForMemory);
                 return Err(Ended::NoTurn);
             }
-            let install = async |staged: &mut StagedLoad| install(task, staged, place, &remark).await;
-            connection.receive_snapshot(payload, install).await?;
+            connection.receive_snapshot(payload, async |staged| install(task, staged, place).await).await?;
         }
     }
     attach_master(&mut core.borrow_mut(), task.id(), connection)
@@ -110,7 +110,6 @@ async fn install(
     task: &LinkTask<'_>,
     staged: &mut StagedLoad,
     place: Option<(Id, u64)>,
-    remark: &str,
 ) -> Result<(), Ended> {
     // Neither the keys nor the code of a suspended script may change under it.
     if task.core().borrow().propagation.in_batch() {
@@ -121,7 +120,7 @@ async fn install(
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();
-    keep_if_overruled(core, Scope::Core, place, remark)?;
+    keep_copy_if_due(core, Scope::Core).map_err(Ended::Unusable)?;
     core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;

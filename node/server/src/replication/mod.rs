@@ -62,7 +62,7 @@ pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use demotions::OTHER_MASTER;
 pub use feed::{fill_replica, push_stream, replica_output_limit};
-pub use overruled::keep_if_overruled;
+pub use overruled::keep_copy_if_due;
 pub use replicas::MEMBER_CAPABILITY;
 use replication::Id;
 pub use role::{NO_REPLICAS, diverge, follow, unfollow};

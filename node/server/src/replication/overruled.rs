@@ -12,10 +12,9 @@ use runtime::log::warning;
 
 use crate::coordinator::Cores;
 use crate::core::Core;
-use crate::mesh::sized_message::Parcel;
 use crate::replication::replicas::Replica;
-use crate::replication::{Ended, Replication, Scope};
-use crate::storage::{has_current_aof, keep_copy};
+use crate::replication::{Replication, Scope};
+use crate::storage::keep_copy;
 
 /// Precedes the position in the reply.
 const KEYWORD: &str = "overrules ";
@@ -65,49 +64,39 @@ impl Replication {
             allocator::uncounted(|| stream.overruled = Overruled { files, exempt: Vec::new() })
         });
     }
+
+    /// Takes the `place` and the `remark` of a FULLRESYNC reply.
+    pub fn note_remark(&mut self, scope: Scope, place: Option<(Id, u64)>, remark: &str) {
+        let Some(theirs) = remark.strip_prefix(KEYWORD).and_then(Position::parse) else { return };
+        let own = match scope {
+            Scope::Core => self.stream.position(),
+            Scope::Process => self.process.with(|shared| shared.data_position()),
+        };
+        // The link may have broken before the master has heard of the last synchronization.
+        if own.generation == 0 || place.is_none_or(|(id, _)| id.generation() != own.generation) {
+            self.change(scope, |stream| stream.owes_copy |= !theirs.includes(own));
+            // Its own replicas may have the only files.
+            self.overrule(scope, Some(theirs));
+        }
+    }
 }
 
-/// Call this just before a snapshot replaces the keys, with the `place` and the `remark` of its FULLRESYNC reply. For the
-/// process, all cores must be held.
+/// Call this just before a snapshot replaces the keys. For the process, all cores must be held.
 ///
 /// # Errors
-/// The data cannot be kept, so they must stay.
-pub fn keep_if_overruled(
-    core: &mut Core,
-    scope: Scope,
-    place: Option<(Id, u64)>,
-    remark: &str,
-) -> Result<(), Ended> {
-    let Some(theirs) = remark.strip_prefix(KEYWORD).and_then(Position::parse) else { return Ok(()) };
-    let (own, cores) = match scope {
-        Scope::Core => (core.replication.stream.position(), Cores::from_iter([core.env.index()])),
-        Scope::Process => (core.replication.process.with(|shared| shared.data_position()), core.all_cores()),
-    };
-    // The link may have broken before the master has heard of the last synchronization.
-    if own.generation != 0 && place.is_some_and(|(id, _)| id.generation() == own.generation) {
-        return Ok(());
-    }
-    // Its own replicas may have the only files.
-    core.replication.overrule(scope, Some(theirs));
+/// Why the data cannot be kept. They must stay then.
+pub fn keep_copy_if_due(core: &mut Core, scope: Scope) -> Result<(), String> {
     let persistence = &core.env.config().persistence;
     let is_persistent = persistence.appendonly || !persistence.save.is_empty();
-    let has_keys = core.on_cores(&cores, |core| !core.data.keys().are_empty()).contains(&true);
-    if !is_persistent || !has_keys || theirs.includes(own) {
-        return Ok(());
+    let cores = if scope == Scope::Core { Cores::from_iter([core.env.index()]) } else { core.all_cores() };
+    if is_persistent
+        && core.replication.read(scope, |stream| stream.owes_copy)
+        && core.on_cores(&cores, |core| core.data.keys().are_empty()).contains(&false)
+    {
+        probe::mark(Mark::OverruledReplicaKeepsFiles);
+        let kept = keep_copy(core, &cores).map_err(|why| format!("{CAUSE}, and {why}"))?.join(", ");
+        warning!("{CAUSE}. The previous data is kept as {kept}. Delete it if no writes are missing.");
     }
-    probe::mark(Mark::OverruledReplicaKeepsFiles);
-    // The files of all cores must be of one kind, or no start could load them together.
-    let (uses_aof, time) =
-        (!core.on_cores(&cores, |core| has_current_aof(core)).contains(&false), core.env.now_ms());
-    let kept = core.on_cores(&cores, |core| Parcel::copy_of(keep_copy(core, uses_aof, time)));
-    match Vec::from_iter(kept.into_iter().map(Parcel::open)).into_iter().collect::<Result<Vec<_>, _>>() {
-        Ok(kept) => {
-            warning!(
-                "{CAUSE}. The previous data is kept as {}. Delete it if no writes are missing.",
-                kept.join(", ")
-            );
-            Ok(())
-        }
-        Err(why) => Err(Ended::Unusable(format!("{CAUSE}, and {why}"))),
-    }
+    core.replication.change(scope, |stream| stream.owes_copy = false);
+    Ok(())
 }

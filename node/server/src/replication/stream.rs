@@ -49,6 +49,8 @@ pub struct Stream {
     without_replicas_since_ms: u64,
     pub(super) sync_counts: SyncCounts,
     pub(super) overruled: Overruled,
+    /// A master may have older data than this replica. That still holds if another one comes before the copy is made.
+    pub(super) owes_copy: bool,
 }
 
 impl Stream {
@@ -66,6 +68,7 @@ impl Stream {
             without_replicas_since_ms: now_ms,
             sync_counts: SyncCounts::default(),
             overruled: Overruled::default(),
+            owes_copy: false,
         }
     }
 
@@ -194,6 +197,7 @@ impl Stream {
 
     /// Continues under a new replication ID, because its reader has become the master.
     pub(super) fn promote(&mut self, now_ms: u64) {
+        self.owes_copy = false;
         self.history.promote(self.id_of_next_generation(), self.offset());
         if let History { id, second: Some((old, last)) } = &self.history {
             notice!(
@@ -206,6 +210,7 @@ impl Stream {
 
     /// Continues after a partial resynchronization, perhaps under a new replication ID. Returns whether it is new.
     pub(super) fn resume(&mut self, id: Option<Id>) -> bool {
+        self.owes_copy = false;
         let (offset, new_id) = (self.offset(), id.filter(|id| *id != self.history.id));
         if let Some(id) = new_id {
             routine!("Primary replication ID changed to {id}");

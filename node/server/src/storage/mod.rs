@@ -31,7 +31,7 @@ mod streams;
 mod tests;
 
 pub use self::recovery::recover_files;
-pub use kept_copy::{has_current_aof, keep_copy};
+pub use kept_copy::keep_copy;
 pub use load_options::{ExistingKeys, ExpiredPolicy, OPEN_SLOTS, Progress};
 pub use load_progress::{LOADING, LoadState, Loading, shows_old_data};
 pub use snapshots::{

@@ -340,3 +340,27 @@ fn a_member_keeps_its_aofs_if_it_was_down_when_its_master_restarted_without_pers
     reader.await_log("Ready to accept");
     reader.expect("MGET a b", "*[1, 2]");
 }
+
+#[test]
+fn a_member_that_cannot_keep_a_copy_reports_that_and_leaves_no_part_of_it() {
+    let Some(disk) = SmallDisk::new(1 << 18) else { return };
+    let options = [
+        String::new(),
+        format!("--dir {} --cluster-replica-no-failover yes --rdbcompression no", disk.path()),
+    ];
+    let [mut master, replica] =
+        options.map(|more| Member::start(2, &format!("{LAYOUT} --synchronous-replication no {more}")));
+    wait_until("it is created", || login(master.process.port).line("GROUP CREATE").text() == "OK");
+    master.add(&replica);
+    replica.await_info(&["group_voters:2", "group_state:ok"]);
+    login(replica.process.port).call(&["CONFIG", "SET", "save", "3600 1"]);
+    master.expect(&format!("MSET a 1 b {};WAIT 1 0", "x".repeat(1 << 19)), ":1");
+    master.process.kill();
+    master.process.restart(&[]).unwrap();
+    master.await_lead();
+    replica.await_info(&["group_problem:Replication has stopped"]);
+    for core in 0..2 {
+        let folder = PathBuf::from(disk.path()).join((replica.process.port + core).to_string());
+        assert_eq!(kept(&folder), [] as [PathBuf; 0]);
+    }
+}

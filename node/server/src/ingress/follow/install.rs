@@ -4,29 +4,24 @@ use std::sync::{Mutex, PoisonError};
 
 use cluster::SlotSet;
 use commands::Origin;
-use replication::Id;
 
 use crate::core::Core;
 use crate::ingress::follow::apply::takes_writes;
 use crate::mesh::sized_message::{Parcel, first_error};
 use crate::replication::process::is_whole;
-use crate::replication::{Ended, Scope, keep_if_overruled};
+use crate::replication::{Ended, Scope, keep_copy_if_due};
 use crate::storage::{StagedLoad, StagedPart};
 use crate::{migration, storage};
 
 pub(super) const NOT_WHOLE: &str = "the cores of this process are not the masters of all slots";
 
 /// Within a cross-core transaction: installs a complete snapshot, and begins new AOFs. Returns `None` if a core takes no writes now.
-pub(super) fn install(
-    core: &mut Core,
-    staged: &mut StagedLoad,
-    place: Option<(Id, u64)>,
-    remark: &str,
-) -> Option<Result<(), Ended>> {
+pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
     Some(slots_of_cores(core)?.map_err(Ended::Broken).and_then(|slots| {
-        check_databases(core, staged).map_err(Ended::Unusable)?;
-        keep_if_overruled(core, Scope::Process, place, remark)?;
-        storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)).map_err(Ended::Unusable)
+        check_databases(core, staged)
+            .and_then(|()| keep_copy_if_due(core, Scope::Process))
+            .and_then(|()| storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)))
+            .map_err(Ended::Unusable)
     }))
 }
 

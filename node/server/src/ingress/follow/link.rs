@@ -84,15 +84,11 @@ async fn link(task: &LinkTask<'_>) -> Result<Infallible, Ended> {
             is_unchanged.then(|| shared.resume(id)).ok_or(Ended::Broken("the keys have changed".to_owned()))
         })?,
         SyncReply::Full { place, remark, payload } => {
+            core.borrow_mut().replication.note_remark(Scope::Process, place, &remark);
             await_master(task).await?;
             let install = async |staged: &mut StagedLoad| {
                 let db = staged.stream_db();
-                change_keys(
-                    task,
-                    |core| install(core, staged, place, &remark),
-                    |shared| shared.restart(place, db),
-                )
-                .await
+                change_keys(task, |core| install(core, staged), |shared| shared.restart(place, db)).await
             };
             connection.receive_snapshot(payload, install).await?
         }
