@@ -116,7 +116,8 @@ fn is_full_sync_lost(core: &Core) -> bool {
 fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
     let (replication, core_index) = (&mut core.replication, core.env.index());
     // A manual failover compares offsets, so the stream must not grow while clients are paused for it.
-    let is_frozen = core.pause.is_on() && core.cluster.is_failing_over();
+    // Behind the last snapshot, a PING would make the replicas seem newer than that.
+    let is_frozen = core.pause.is_on() && core.cluster.is_failing_over() || core.shutdown.is_storing();
     let is_mine = if scope == Scope::Core { replication.replicas().len() > 0 } else { core_index == 0 };
     // A snapshot or an earlier master can have left the offset at 0, at which a replica passes for empty.
     if (is_due || replication.read(scope, |stream| stream.offset() == 0)) && is_mine && !is_frozen {
