@@ -169,19 +169,18 @@ fn the_end_of_a_chain_keeps_the_keys_that_its_first_aof_lacks() {
 }
 
 #[test]
-fn a_replica_that_cannot_keep_a_copy_stops_until_it_can() {
+fn a_replica_that_cannot_keep_a_copy_waits_until_it_can() {
     let Some(disk) = SmallDisk::new(1 << 18) else { return };
     let (mut master, ingress) = standalone("");
-    let order = format!("REPLICAOF 127.0.0.1 {ingress}");
     let (replica, follower) = standalone(&format!("--dir {} --rdbcompression no", disk.path()));
     set_save_points(follower);
-    assert_eq!(ask(follower, &order), "OK");
+    assert_eq!(ask(follower, &format!("REPLICAOF 127.0.0.1 {ingress}")), "OK");
     Client::connect(ingress).call(&["SET", "a", &"x".repeat(1 << 19)]);
     let length = || Client::connect(follower).line("STRLEN a").to_string();
     wait_until("it has the key", || length() != ":0");
     master.kill();
     master.restart(&[]).unwrap();
-    wait_until("it stops", || replica.log().contains("No space left on device. REPLICAOF starts it again"));
+    wait_until("it fails", || replica.log().contains("cannot be written: No space left on device"));
     assert_eq!(length(), ":524288");
 
     // By its next snapshot, the master seems to be ahead.
@@ -189,7 +188,6 @@ fn a_replica_that_cannot_keep_a_copy_stops_until_it_can() {
     assert!(master.end());
     master.restart(&[]).unwrap();
     disk.grow();
-    assert_eq!(ask(follower, &order), "OK");
     wait_until("it has the data of its master", || length() == ":0");
     let [copy] = &kept(Path::new(&disk.path()))[..] else { panic!("{}", replica.log()) };
     assert!(fs::metadata(copy).unwrap().len() > 1 << 19);

@@ -172,13 +172,11 @@ impl<'a> LinkTask<'a> {
             (Ended::Broken(why), Ok(address)) => {
                 routine_warning!("The link to PRIMARY {address} is down: {why}")
             }
+            (Ended::Unusable(why), Ok(address)) if self.core.borrow().env.config().is_replicated() => {
+                warning!("Replication from {address} has stopped: {why}. A restart starts it again.")
+            }
             (Ended::Unusable(why), Ok(address)) => {
-                let remedy = match self.scope {
-                    Scope::Core => "CLUSTER REPLICATE",
-                    Scope::Process if self.core.borrow().env.config().is_replicated() => "A restart",
-                    Scope::Process => "REPLICAOF",
-                };
-                warning!("Replication from {address} has stopped: {why}. {remedy} starts it again.")
+                warning!("Replication from {address} has stopped: {why}. REPLICAOF starts it again.")
             }
         }
         !matches!(ended, Ended::Unusable(_))

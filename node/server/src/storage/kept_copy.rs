@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::{fs, io};
 
-use config::reason;
+use config::{durable, reason};
 use recovery::DataFiles;
 use store::SlotSet;
 
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
 use crate::mesh::sized_message::Parcel;
-use crate::storage::folders::unread::keep_as;
+use crate::storage::folders::unread::link;
 use crate::storage::rdb::files::write_and_rename;
 use crate::storage::rdb::saver::saved_functions;
 use crate::storage::{begin_snapshot, temporary_path};
@@ -21,26 +21,41 @@ use crate::storage::{begin_snapshot, temporary_path};
 /// # Errors
 /// A path, and the reason why it cannot be written.
 pub fn keep_copy(core: &mut Core, cores: &[u16]) -> Result<Vec<String>, String> {
-    // The files of all cores must be of one kind, or no start could load them together.
-    let uses_aof =
+    let has_aofs =
         !core.on_cores(cores, |core| core.aof.is_in_force() && !core.aof.has_error()).contains(&false);
+    let linked = has_aofs.then(|| keep_all(core, cores, true).ok()).flatten();
+    linked.map_or_else(|| keep_all(core, cores, false), Ok)
+}
+
+/// Keeps files of one kind, which a start can load together, or none.
+fn keep_all(core: &mut Core, cores: &[u16], uses_aof: bool) -> Result<Vec<String>, String> {
     let time = core.env.now_ms();
     let kept = core.on_cores(cores, |core| Parcel::copy_of(keep_own(core, uses_aof, time)));
     let kept = Vec::from_iter(kept.into_iter().map(Parcel::open));
-    if !uses_aof && kept.iter().any(Result::is_err) {
-        // The next attempt needs their room.
-        kept.iter().flatten().for_each(|path| _ = fs::remove_file(path));
+    if kept.iter().any(|(_, error)| error.is_some()) {
+        for (name, _) in &kept {
+            _ = if uses_aof { fs::remove_dir_all(name) } else { fs::remove_file(name) };
+        }
     }
-    kept.into_iter().collect()
+    let outcome = |(name, error): (String, Option<String>)| match error {
+        Some(error) => Err(format!("{name} cannot be written: {error}")),
+        None => Ok(name),
+    };
+    kept.into_iter().map(outcome).collect()
 }
 
-fn keep_own(core: &mut Core, uses_aof: bool, time: u64) -> Result<String, String> {
+/// Returns the name of the copy, and why it is incomplete.
+fn keep_own(core: &mut Core, uses_aof: bool, time: u64) -> (String, Option<String>) {
     let files = DataFiles::of(core.env.config(), &core.env.folder());
     let source = if uses_aof { files.aof_folder } else { files.dump };
-    let name = format!("{}.kept-{time}", source.display());
+    let mut names = (time..).map(|time| format!("{}.kept-{time}", source.display()));
+    let name = names.find(|name| !Path::new(name).exists()).expect("the numbers do not end");
     let kept = Path::new(&name);
-    let outcome = if uses_aof { keep_as(&source, kept) } else { write_snapshot(core, None, kept) };
-    outcome.map_err(|e| format!("{name} cannot be written: {}", reason(&e))).map(|()| name)
+    let outcome = match uses_aof {
+        true => link(&source, kept).and_then(|()| durable::sync_folder_of(kept)),
+        false => write_snapshot(core, None, kept),
+    };
+    (name, outcome.err().map(|e| reason(&e)))
 }
 
 /// Writes the functions and the keys of some `slots`, or of all, to `path`.

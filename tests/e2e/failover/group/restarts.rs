@@ -342,7 +342,7 @@ fn a_member_keeps_its_aofs_if_it_was_down_when_its_master_restarted_without_pers
 }
 
 #[test]
-fn a_member_that_cannot_keep_a_copy_reports_that_and_leaves_no_part_of_it() {
+fn a_member_that_cannot_keep_a_copy_leaves_no_part_of_it() {
     let Some(disk) = SmallDisk::new(1 << 18) else { return };
     let options = [
         String::new(),
@@ -358,9 +358,22 @@ fn a_member_that_cannot_keep_a_copy_reports_that_and_leaves_no_part_of_it() {
     master.process.kill();
     master.process.restart(&[]).unwrap();
     master.await_lead();
-    replica.await_info(&["group_problem:Replication has stopped"]);
+    replica.await_log("cannot be written: No space left on device");
+    disk.grow();
+    wait_until("it has the data of its master", || {
+        !login(replica.process.port).line("INFO keyspace").text().contains("keys=")
+    });
     for core in 0..2 {
         let folder = PathBuf::from(disk.path()).join((replica.process.port + core).to_string());
-        assert_eq!(kept(&folder), [] as [PathBuf; 0]);
+        assert_eq!(kept(&folder).len(), 1);
     }
+}
+
+#[test]
+fn a_member_that_cannot_load_the_snapshot_of_its_master_reports_that() {
+    let [master, mut replica, _witness] = trio("--synchronous-replication no");
+    replica.process.kill();
+    master.expect("SELECT 9;SET a 1", "+OK");
+    replica.process.restart(&["--databases", "2"]).unwrap();
+    replica.await_info(&["group_problem:Replication has stopped"]);
 }

@@ -18,10 +18,9 @@ pub(super) const NOT_WHOLE: &str = "the cores of this process are not the master
 /// Within a cross-core transaction: installs a complete snapshot, and begins new AOFs. Returns `None` if a core takes no writes now.
 pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
     Some(slots_of_cores(core)?.map_err(Ended::Broken).and_then(|slots| {
-        check_databases(core, staged)
-            .and_then(|()| keep_copy_if_due(core, Scope::Process))
-            .and_then(|()| storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)))
-            .map_err(Ended::Unusable)
+        check_databases(core, staged).map_err(Ended::Unusable)?;
+        keep_copy_if_due(core, Scope::Process).map_err(Ended::Broken)?;
+        storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)).map_err(Ended::Unusable)
     }))
 }
 

@@ -73,26 +73,25 @@ pub fn set_aside(path: &Path, why: &str) -> Result<(), String> {
 /// a file, which may yet be loaded, and moves a folder.
 pub(in crate::storage) fn keep(path: &Path) -> Result<String, String> {
     let kept = kept_name(path);
-    keep_as(path, &kept).map(|()| kept.display().to_string()).map_err(|e| cannot_keep(path, &e))
+    link(path, &kept)
+        .or_else(|_| match path.is_dir() {
+            true => fs::rename(path, &kept),
+            false => fs::copy(path, &kept).and_then(|_| fs::File::open(&kept)?.sync_all()),
+        })
+        .and_then(|()| durable::sync_folder_of(&kept))
+        .map_err(|e| cannot_keep(path, &e))?;
+    Ok(kept.display().to_string())
 }
 
-/// The same with a given name.
-pub(in crate::storage) fn keep_as(path: &Path, kept: &Path) -> io::Result<()> {
-    let link = || {
-        if !path.is_dir() {
-            return fs::hard_link(path, kept);
-        }
-        fs::create_dir(kept)?;
-        let mut files = entries(path).filter(|file| file.is_file());
-        files.try_for_each(|file| fs::hard_link(&file, kept.join(file.file_name().unwrap_or_default())))?;
-        fs::File::open(kept)?.sync_all()
-    };
-    link()
-        .or_else(|_| match path.is_dir() {
-            true => fs::rename(path, kept),
-            false => fs::copy(path, kept).and_then(|_| fs::File::open(kept)?.sync_all()),
-        })
-        .and_then(|()| durable::sync_folder_of(kept))
+/// Makes `kept` a hard link to a file, or a folder of such links.
+pub(in crate::storage) fn link(path: &Path, kept: &Path) -> io::Result<()> {
+    if !path.is_dir() {
+        return fs::hard_link(path, kept);
+    }
+    fs::create_dir(kept)?;
+    let mut files = entries(path).filter(|file| file.is_file());
+    files.try_for_each(|file| fs::hard_link(&file, kept.join(file.file_name().unwrap_or_default())))?;
+    fs::File::open(kept)?.sync_all()
 }
 
 /// A name beside `path` that nothing has.
