@@ -3,6 +3,7 @@
 use kit::{Client, Value, ringmaster, wait_until};
 
 use crate::nodes::{Implementation, ask, attach, same_data};
+use crate::one_server::expect;
 
 /// The figures in CLUSTER SLOT-STATS for a single slot.
 fn cost_of(client: &mut Client, slot: u16) -> Vec<i64> {
@@ -148,4 +149,31 @@ fn nobody_waits_while_the_cluster_is_down() {
     wait_until("it waits", || client.line("INFO clients").text().contains("blocked_clients:1"));
     client.line(&format!("CLUSTER DELSLOTS {FOO}"));
     assert_eq!(waiter.read(), Some(Value::Error("CLUSTERDOWN The cluster is down".into())));
+}
+
+#[test]
+fn a_source_that_is_loading_sends_nobody_to_the_target() {
+    let ingress = kit::free_ports(1);
+    let mut server = ringmaster(2, &["--bootstrap", "yes", "--ingress-port", &ingress.to_string()]);
+    let (ids, port) = (server.node_ids(2), server.port);
+    let keys = String::from_iter((0..1000).map(|key| format!(" {{bar}}{key} 1")));
+    let mut client = server.connect_when_ok();
+    expect(&mut client, &format!("MSET{keys};SAVE"), "+OK");
+    expect(&mut Client::connect(port + 1), &format!("CLUSTER SETSLOT {BAR} IMPORTING {}", ids[0]), "+OK");
+    expect(&mut client, &format!("CLUSTER SETSLOT {BAR} MIGRATING {}", ids[1]), "+OK");
+    server.kill();
+    let log = server.folder.join("log");
+    std::fs::remove_file(&log).unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(|| server.restart(&["--key-load-delay", "1000"]).unwrap());
+        wait_until("it listens", || {
+            std::fs::read_to_string(&log).is_ok_and(|log| log.contains("Node configuration loaded"))
+        });
+        let mut client = Client::connect(port);
+        wait_until("it has loaded the key", || {
+            let reply = client.line("GET {bar}0").text();
+            assert!(reply == "1" || reply.starts_with("LOADING"), "{reply}");
+            reply == "1"
+        });
+    });
 }

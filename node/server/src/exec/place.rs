@@ -10,7 +10,7 @@ use crate::client::transaction::{Queued, Transaction};
 use crate::command::{Demand, Obstacle};
 use crate::core::Core;
 use crate::exec::admission::{check_owner, check_sender};
-use crate::keyspace::{Data, presence_of};
+use crate::keyspace::presence_of;
 use crate::route;
 use crate::route::{CROSS_SLOT, KeySlots, KeysPresent, OnReplicas, Route, RouteFlags};
 
@@ -172,7 +172,7 @@ fn route_transaction(
         transport: client.transport(),
         ..RouteFlags::default()
     };
-    let presence = || present_keys(&core.data, transaction, slot);
+    let presence = || present_keys(core, transaction, slot);
     match route::route(&core.cluster, &sample, slot, route_flags, presence) {
         Route::Here => Ok(()),
         Route::Ask(_) if transaction.has_writes() && core.migration.holds_writes_in(slot) => {
@@ -185,13 +185,14 @@ fn route_transaction(
 }
 
 /// Which keys of the queued commands exist on this core.
-fn present_keys<'a>(data: &Data, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
+fn present_keys<'a>(core: &Core, transaction: &'a Transaction, slot: Slot) -> KeysPresent<'a> {
     let mut presence = KeysPresent::default();
     for queued in transaction.queue() {
         let words = queued.words();
         // A command with malformed key arguments is refused when it runs.
         let _ = queued.command.each_key(&Args::new(&words), &mut |i| {
-            presence.add(words[i], data.keys().get_in(queued.db, slot, words[i]).is_some());
+            let exists = core.data.keys().get_in(queued.db, slot, words[i]).is_some();
+            presence.add(words[i], exists || core.loading.is_loading());
         });
     }
     presence
@@ -210,7 +211,13 @@ impl Core {
         route_flags: RouteFlags,
     ) -> Route {
         route::route(&self.cluster, &command, slot, route_flags, || {
-            presence_of(command, args, |key| self.data.has_key(&self.env, &self.cluster, db, slot, key))
+            presence_of(command, args, |key| self.may_have_key(db, slot, key))
         })
+    }
+
+    /// Whether a key of a migrating slot counts as being here. It may be in the files that are still loading, and a client that
+    /// got ASK would create it anew on the target.
+    pub fn may_have_key(&self, db: DbIndex, slot: Slot, key: &[u8]) -> bool {
+        self.loading.is_loading() || self.data.has_key(&self.env, &self.cluster, db, slot, key)
     }
 }

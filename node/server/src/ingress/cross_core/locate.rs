@@ -89,11 +89,7 @@ fn route_key(
     let slot = key_slot(key);
     let route = route::route(&core.cluster, &question.demand.command, slot, route_flags, || {
         let mut presence = KeysPresent::default();
-        presence.add(
-            key,
-            question.is_unmoved
-                || core.data.has_key(&core.env, &core.cluster, question.context.db, slot, key),
-        );
+        presence.add(key, question.is_unmoved || core.may_have_key(question.context.db, slot, key));
         presence
     });
     // It waits here until the replicas know that its key has left.
