@@ -247,8 +247,14 @@ fn ask(core: &mut Core, question: Question) -> Answer {
         return Parcel::new(|| Err(Obstacle::Route(SWAP_DURING_MIGRATE)));
     }
     Parcel::copy_of(match obstacle(core, question, is_migrating) {
-        // It may never come to this core.
-        Err(Obstacle::State(_)) if roams => Ok(()),
+        // It may never come to this core. If it does, only the state is excused, so a pause would stop it halfway.
+        Err(Obstacle::State(_)) if roams => {
+            let waits = question.demand.may_wait && (is_migrating || core.pause.holds(question.demand.flags));
+            if waits {
+                core.coordinator.postpone(question.coordinator);
+            }
+            if waits { Err(Obstacle::Later) } else { Ok(()) }
+        }
         answer => answer,
     })
 }
