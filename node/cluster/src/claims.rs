@@ -80,7 +80,8 @@ impl Cluster {
         // A slot in doubt goes to any claimer, but one that has been replaced may remember it from long ago. That
         // matters only where its keys are. Other nodes would never learn the slots of a shard's second master.
         let row = &self.nodes[claimer];
-        let is_replaced = !self.slots.not_claimed.is_empty() && row.is_ringmaster && self.has_successor(row);
+        let is_shard_known = row.is_ringmaster || self.same_shard(claimer, self.me);
+        let is_replaced = !self.slots.not_claimed.is_empty() && is_shard_known && self.has_successor(row);
         // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
         let master = &self.nodes[my_master];
         let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;

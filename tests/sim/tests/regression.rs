@@ -150,6 +150,12 @@ fn an_import_is_defended_while_the_source_claims_the_slot() {
     check_moves(847, Options { masters: 5, replicas: 1, ..Options::of_seed(847) });
 }
 
+/// With `--small`. A restarted master deleted the keys of a slot in doubt, because its predecessor, a Redis node, came back.
+#[test]
+fn a_replaced_redis_master_does_not_take_a_slot_in_doubt() {
+    check_moves(9_500_456, Options { masters: 3, replicas: 1, ..Options::of_seed(9_500_456) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =
