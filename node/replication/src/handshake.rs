@@ -21,9 +21,6 @@ const LINE_MAX: usize = 64 * 1024;
 /// The version that a replica announces: the newest one whose snapshots it can read.
 const VERSION: &[u8] = b"9.0.0";
 
-/// The capability for [`ReplicaInfo::keeps_files`].
-pub const KEEPS_FILES: &[u8] = b"keeps-files";
-
 /// What a replica tells its master about itself.
 #[derive(Debug, Clone, Default)]
 pub struct ReplicaInfo {
@@ -37,14 +34,12 @@ pub struct ReplicaInfo {
     pub ip: String,
     /// The replication ID and the offset of the data this replica has.
     pub resume: Option<(Id, u64)>,
-    /// A further capability to announce, which masters that do not know it ignore; empty for none.
-    pub capability: String,
+    /// Further capabilities to announce. A master ignores those that it does not know.
+    pub capabilities: Vec<String>,
     /// This node was the master, and asks its replica to take over (FAILOVER).
     pub fails_over: bool,
     /// Both are members of a group, so the master must not relay the connection.
     pub is_member: bool,
-    /// It has followed this master before, and would keep its files if that has restarted with older data.
-    pub keeps_files: bool,
 }
 
 /// The result of the handshake.
@@ -204,7 +199,7 @@ impl Handshake {
 
     /// Sends AUTH and the REPLCONF requests.
     fn send_replica_info(&mut self) {
-        let ReplicaInfo { user, password, port, ip, capability, keeps_files, .. } = self.greeting.clone();
+        let ReplicaInfo { user, password, port, ip, capabilities, .. } = self.greeting.clone();
         if !password.is_empty() {
             let words = [&b"AUTH"[..], user.as_bytes(), password.as_bytes()];
             let words: Vec<&[u8]> = words.into_iter().filter(|word| !word.is_empty()).collect();
@@ -215,9 +210,8 @@ impl Handshake {
         if !ip.is_empty() {
             self.conf("ip-address", &[b"ip-address", ip.as_bytes()]);
         }
-        let keeps_files = if keeps_files { KEEPS_FILES } else { b"" };
-        let names = [&b"eof"[..], b"psync2", capability.as_bytes(), keeps_files];
-        let words = names.into_iter().filter(|name| !name.is_empty()).flat_map(|name| [&b"capa"[..], name]);
+        let names = ["eof", "psync2"].into_iter().chain(capabilities.iter().map(String::as_str));
+        let words = names.flat_map(|name| [b"capa", name.as_bytes()]);
         self.conf("capa", &Vec::from_iter(words));
         self.conf("VERSION", &[b"version", VERSION]);
     }

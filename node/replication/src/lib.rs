@@ -19,7 +19,7 @@ mod merge;
 mod payload;
 
 pub use backlog::Backlog;
-pub use handshake::{Handshake, KEEPS_FILES, ReplicaInfo, SyncReply};
+pub use handshake::{Handshake, ReplicaInfo, SyncReply};
 pub use history::{FullSyncReason, History, ID_LEN, Id};
 pub use merge::{Merge, Ticket, Tie};
 pub use payload::{Framing, SnapshotReceiver};

@@ -192,3 +192,20 @@ fn a_replica_that_cannot_keep_a_copy_waits_until_it_can() {
     let [copy] = &kept(Path::new(&disk.path()))[..] else { panic!("{}", replica.log()) };
     assert!(fs::metadata(copy).unwrap().len() > 1 << 19);
 }
+
+#[test]
+fn replicas_with_one_address_each_keep_a_copy() {
+    let (mut master, ingress) = standalone("");
+    let options = format!("--replicaof 127.0.0.1 {ingress} --replica-announce-port 6379");
+    let replicas = [standalone(&options), standalone(&options)];
+    replicas.iter().for_each(|(_, follower)| set_save_points(*follower));
+    expect(&mut Client::connect(ingress), "SET a new;WAIT 2 0", ":2");
+    master.kill();
+    assert_eq!(ask(replicas[1].1, "CONFIG SET masterauth wrong masteruser nobody"), "OK");
+    master.restart(&[]).unwrap();
+    master.connect_when_ok();
+    expect(&mut Client::connect(ingress), "SET b 1;WAIT 1 0", ":1");
+    assert_eq!(Client::connect(replicas[1].1).call(&["CONFIG", "SET", "masterauth", ""]).text(), "OK");
+    expect(&mut Client::connect(ingress), "SET b 2;WAIT 2 0", ":2");
+    assert_eq!(replicas.map(|(replica, _)| kept_value(&replica)), ["new", "new"]);
+}

@@ -3,7 +3,7 @@
 use base::NodeId;
 use base::probe::{self, Mark};
 use commands::{CommandResult, Error, error};
-use replication::{FullSyncReason, KEEPS_FILES};
+use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, routine, warning};
 
@@ -13,7 +13,8 @@ use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
 use crate::replication::replicas::{
-    Filter, MEMBER_CAPABILITY, NODE_CAPABILITY, Readiness, Replica, ReplicaState,
+    Filter, KEEPS_FILES, MEMBER_CAPABILITY, NODE_CAPABILITY, PROCESS_CAPABILITY, Readiness, Replica,
+    ReplicaState,
 };
 use crate::replication::senders::Attention;
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
@@ -284,7 +285,10 @@ fn configure(replica: &mut Replica, option: &[u8], value: &[u8]) -> Result<(), E
         b"ip-address" => replica.ip = String::from_utf8_lossy(value).into_owned(),
         b"capa" if value.eq_ignore_ascii_case(b"eof") => replica.supports_eof_marker = true,
         b"capa" if value.eq_ignore_ascii_case(b"psync2") => replica.supports_new_id = true,
-        b"capa" if value == KEEPS_FILES => replica.keeps_files = true,
+        b"capa" if value == KEEPS_FILES.as_bytes() => replica.keeps_files = true,
+        b"capa" if let Some(id) = value.strip_prefix(PROCESS_CAPABILITY.as_bytes()) => {
+            replica.process = NodeId::from_bytes(id).ok();
+        }
         b"capa" if let Some(id) = value.strip_prefix(NODE_CAPABILITY.as_bytes()) => {
             replica.node = NodeId::from_bytes(id).ok();
         }

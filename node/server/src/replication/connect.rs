@@ -76,7 +76,6 @@ impl Replication {
             port: if announced != 0 { announced } else { own },
             ip: config.replica_announce_ip.clone(),
             resume: resume.then(|| (self.stream.history.id, self.offset())),
-            keeps_files: self.upstream.as_ref().is_some_and(|upstream| upstream.lineage != Lineage::Foreign),
             ..ReplicaInfo::default()
         }
     }

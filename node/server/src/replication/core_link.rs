@@ -16,7 +16,7 @@ use crate::client::connection::Client;
 use crate::core::Core;
 use crate::replication::apply::receive_stream;
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
-use crate::replication::replicas::NODE_CAPABILITY;
+use crate::replication::replicas::{KEEPS_FILES, NODE_CAPABILITY};
 use crate::replication::role::role_changed;
 use crate::replication::upstream::Lineage;
 use crate::replication::{Link, Scope, keep_copy_if_due, random_id};
@@ -77,7 +77,10 @@ async fn link(task: &LinkTask<'_>) -> Result<(), Ended> {
         executor::sleep(PONG_POLL).await;
     }
     let mut greeting = core.borrow().replication.replica_info(&core.borrow().env);
-    greeting.capability = format!("{NODE_CAPABILITY}{}", core.borrow().cluster.my_id());
+    greeting.capabilities.push(format!("{NODE_CAPABILITY}{}", core.borrow().cluster.my_id()));
+    if core.borrow().replication.upstream.as_ref().is_some_and(|it| it.lineage != Lineage::Foreign) {
+        greeting.capabilities.push(KEEPS_FILES.to_owned());
+    }
     match connection.shake_hands(greeting, async || ()).await? {
         SyncReply::Continue(id) => {
             let core = &mut *core.borrow_mut();

@@ -63,7 +63,7 @@ pub use cron::{abort_lost_full_sync, cron};
 pub use demotions::OTHER_MASTER;
 pub use feed::{fill_replica, push_stream, replica_output_limit};
 pub use overruled::keep_copy_if_due;
-pub use replicas::MEMBER_CAPABILITY;
+pub use replicas::{KEEPS_FILES, MEMBER_CAPABILITY, PROCESS_CAPABILITY};
 use replication::Id;
 pub use role::{NO_REPLICAS, diverge, follow, unfollow};
 pub use stalls::hold_replies_after_stall;

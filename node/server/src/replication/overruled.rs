@@ -33,9 +33,9 @@ pub(super) struct Overruled {
     exempt: Vec<String>,
 }
 
-/// A replica that uses REPLICAOF has no node ID.
+/// Replicas that use REPLICAOF can have one address behind a proxy, and one ID if their directories are copies.
 fn identity(replica: &Replica) -> String {
-    replica.node.map_or_else(|| replica.name(), |node| node.to_string())
+    replica.node.map_or_else(|| format!("{} {:?}", replica.name(), replica.process), |node| node.to_string())
 }
 
 impl Overruled {

@@ -14,6 +14,10 @@ pub(super) type Levels = Vec<[(u64, usize); 2]>;
 pub const NODE_CAPABILITY: &str = "node:";
 /// The same for the member of a group.
 pub const MEMBER_CAPABILITY: &str = "member:";
+/// The same for a process that uses REPLICAOF, with the least node ID of its cores.
+pub const PROCESS_CAPABILITY: &str = "process:";
+/// The capability of a replica that has followed this master before, and keeps a copy if that has restarted with older data.
+pub const KEEPS_FILES: &str = "keeps-files";
 
 /// What a replica says of itself at the end of REPLCONF ACK. Redis and Valkey ignore that.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -92,7 +96,9 @@ pub struct Replica {
     pub(super) supports_eof_marker: bool,
     /// It supports a new replication ID when it resumes (`+CONTINUE` with an ID).
     pub(super) supports_new_id: bool,
-    /// See [`replication::ReplicaInfo::keeps_files`].
+    /// What it has announced with [`PROCESS_CAPABILITY`].
+    pub(super) process: Option<NodeId>,
+    /// It has announced [`KEEPS_FILES`].
     pub(super) keeps_files: bool,
     /// It used PSYNC, so it sends acknowledgements.
     pub(super) acknowledges: bool,

@@ -21,7 +21,8 @@ use crate::ingress::follow::{shared, with_cores};
 use crate::process::settings;
 use crate::replication::process::{Failover, Shared, is_whole};
 use crate::replication::{
-    Connection, Ended, Link, LinkTask, MEMBER_CAPABILITY, Scope, ack_command, panic_if_configured,
+    Connection, Ended, KEEPS_FILES, Link, LinkTask, MEMBER_CAPABILITY, PROCESS_CAPABILITY, Scope,
+    ack_command, panic_if_configured,
 };
 use crate::storage::{StagedLoad, record_applied, secure_aofs};
 
@@ -105,17 +106,21 @@ fn greeting(core: &Core, has_followed: bool) -> ReplicaInfo {
     let ports = [config.replication.replica_announce_port.of_core(0), tls_port, config.ingress_port()];
     let (resume, failover) = shared(core, |shared| (shared.position(), shared.failover()));
     let port = ports.into_iter().find(|port| *port != 0).unwrap_or(0);
-    // By this a core of the same process refuses to be the master.
-    let capability = core.env.process().run_id().to_owned();
-    let (capability, password) = match core.group.follower_id() {
-        Some(id) => (format!("{MEMBER_CAPABILITY}{id}"), own.password.clone()),
-        None => (capability, config.replication.masterauth.clone()),
+    let (mut capabilities, password) = match core.group.follower_id() {
+        Some(id) => (vec![format!("{MEMBER_CAPABILITY}{id}")], own.password.clone()),
+        None => {
+            let siblings = core.cluster.nodes().filter(|node| node.sibling).map(|node| node.id);
+            let least = siblings.fold(core.cluster.my_id(), Ord::min);
+            // By the run ID, a core of the same process refuses to be the master.
+            let names = vec![core.env.process().run_id().to_owned(), format!("{PROCESS_CAPABILITY}{least}")];
+            (names, config.replication.masterauth.clone())
+        }
     };
+    capabilities.extend((has_followed || is_member(core)).then(|| KEEPS_FILES.to_owned()));
     ReplicaInfo {
-        keeps_files: has_followed || is_member(core),
         port,
         resume,
-        capability,
+        capabilities,
         password,
         fails_over: failover == Some(Failover::InProgress),
         is_member: is_member(core),
