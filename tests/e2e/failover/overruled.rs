@@ -181,6 +181,7 @@ fn a_replica_that_cannot_keep_a_copy_waits_until_it_can() {
     master.kill();
     master.restart(&[]).unwrap();
     wait_until("it fails", || replica.log().contains("cannot be written: No space left on device"));
+    wait_until("it waits longer after the next failure", || replica.log().contains("attempt is in 2 s"));
     assert_eq!(length(), ":524288");
 
     // By its next snapshot, the master seems to be ahead.

@@ -30,6 +30,9 @@ use crate::storage::{ExpiredPolicy, Loading, Progress, StagedLoad};
 /// The time between the beginnings of two attempts.
 const INTERVAL: Duration = Duration::from_secs(1);
 
+/// The longest time by which [`Ended::NoCopy`] delays the next attempt, in seconds.
+const DELAY_MAX: u32 = 32;
+
 /// A master that is silent for this long during a synchronization is sent an empty line. That must be well over the second
 /// between its own empty lines, because Redis counts `repl-diskless-sync-delay` from the last byte of the replica.
 const KEEPALIVE: Duration = Duration::from_secs(3);
@@ -46,6 +49,8 @@ pub enum Ended {
     NoTurn,
     /// The link is made again.
     Broken(String),
+    /// The same, but later each time: the old data cannot be kept. Each try costs both sides a snapshot, and may fill the disk.
+    NoCopy(String),
     /// The data of the master cannot be taken, so another try would fail as well.
     Unusable(String),
 }
@@ -87,11 +92,13 @@ pub struct LinkTask<'a> {
     scope: Scope,
     id: u64,
     attempted_at: Cell<Instant>,
+    /// The seconds to wait before the next connection.
+    delay: Cell<u32>,
 }
 
 impl<'a> LinkTask<'a> {
     pub fn new(core: &'a RefCell<Core>, scope: Scope, id: u64) -> Self {
-        LinkTask { core, scope, id, attempted_at: Cell::new(Instant::now()) }
+        LinkTask { core, scope, id, attempted_at: Cell::new(Instant::now()), delay: Cell::new(0) }
     }
 
     pub fn core(&self) -> &'a RefCell<Core> {
@@ -138,6 +145,9 @@ impl<'a> LinkTask<'a> {
         tls: Option<Arc<ClientConfig>>,
         read_bytes: usize,
     ) -> Result<Connection<'_>, Ended> {
+        if let seconds @ 1.. = self.delay.get() {
+            executor::sleep(Duration::from_secs(seconds.into())).await;
+        }
         self.report(Link::Connecting)?;
         let MasterReport { host: name, port, .. } = self.with_source(|source| source.master.clone())?;
         routine!("Connecting to PRIMARY {name}:{port}");
@@ -163,6 +173,8 @@ impl<'a> LinkTask<'a> {
             }
             format!("{}:{}", source.master.host, source.master.port)
         });
+        let longer = (2 * self.delay.get()).clamp(1, probe::limit(DELAY_MAX, 2));
+        self.delay.set(if matches!(ended, Ended::NoCopy(_)) { longer } else { 0 });
         match (ended, address) {
             (Ended::Replaced, _) | (_, Err(_)) => return false,
             (Ended::NoTurn, _) => notice!(
@@ -170,6 +182,9 @@ impl<'a> LinkTask<'a> {
             ),
             (Ended::Broken(why), Ok(address)) => {
                 routine_warning!("The link to PRIMARY {address} is down: {why}")
+            }
+            (Ended::NoCopy(why), Ok(address)) => {
+                warning!("The link to PRIMARY {address} is down: {why}. The next attempt is in {longer} s.")
             }
             (Ended::Unusable(why), Ok(address)) if self.core.borrow().env.config().is_replicated() => {
                 warning!("Replication from {address} has stopped: {why}. A restart starts it again.")

@@ -123,7 +123,7 @@ async fn install(
         task.yield_now().await?;
     }
     let core = &mut *task.core().borrow_mut();
-    keep_copy_if_due(core, Scope::Core).map_err(Ended::Broken)?;
+    keep_copy_if_due(core, Scope::Core).map_err(Ended::NoCopy)?;
     core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;

@@ -19,7 +19,7 @@ pub(super) const NOT_WHOLE: &str = "the cores of this process are not the master
 pub(super) fn install(core: &mut Core, staged: &mut StagedLoad) -> Option<Result<(), Ended>> {
     Some(slots_of_cores(core)?.map_err(Ended::Broken).and_then(|slots| {
         check_databases(core, staged).map_err(Ended::Unusable)?;
-        keep_copy_if_due(core, Scope::Process).map_err(Ended::Broken)?;
+        keep_copy_if_due(core, Scope::Process).map_err(Ended::NoCopy)?;
         storage::replace_aofs(core, |core| replace_keys(core, staged, &slots)).map_err(Ended::Unusable)
     }))
 }
