@@ -10,7 +10,7 @@ use store::SlotSet;
 use crate::core::Core;
 use crate::keyspace::snapshots::{OnFlush, SnapshotOptions};
 use crate::mesh::sized_message::Parcel;
-use crate::storage::folders::unread::link;
+use crate::storage::folders::unread::{kept_name_at, link};
 use crate::storage::rdb::files::write_and_rename;
 use crate::storage::rdb::saver::saved_functions;
 use crate::storage::{begin_snapshot, temporary_path};
@@ -48,14 +48,12 @@ fn keep_all(core: &mut Core, cores: &[u16], uses_aof: bool) -> Result<Vec<String
 fn keep_own(core: &mut Core, uses_aof: bool, time: u64) -> (String, Option<String>) {
     let files = DataFiles::of(core.env.config(), &core.env.folder());
     let source = if uses_aof { files.aof_folder } else { files.dump };
-    let mut names = (time..).map(|time| format!("{}.kept-{time}", source.display()));
-    let name = names.find(|name| !Path::new(name).exists()).expect("the numbers do not end");
-    let kept = Path::new(&name);
+    let kept = &kept_name_at(&source, time);
     let outcome = match uses_aof {
         true => link(&source, kept).and_then(|()| durable::sync_folder_of(kept)),
         false => write_snapshot(core, None, kept),
     };
-    (name, outcome.err().map(|e| reason(&e)))
+    (kept.display().to_string(), outcome.err().map(|e| reason(&e)))
 }
 
 /// Writes the functions and the keys of some `slots`, or of all, to `path`.

@@ -96,7 +96,12 @@ pub(in crate::storage) fn link(path: &Path, kept: &Path) -> io::Result<()> {
 
 /// A name beside `path` that nothing has.
 pub fn kept_name(path: &Path) -> PathBuf {
-    let names = (clock::unix_ms()..).map(|time| PathBuf::from(format!("{}.kept-{time}", path.display())));
+    kept_name_at(path, clock::unix_ms())
+}
+
+/// The same for files that belong together, and should have one `time` in their names.
+pub(in crate::storage) fn kept_name_at(path: &Path, time: u64) -> PathBuf {
+    let names = (time..).map(|time| PathBuf::from(format!("{}.kept-{time}", path.display())));
     names.into_iter().find(|name| !name.exists()).expect("the numbers do not end")
 }
 

@@ -19,6 +19,7 @@ use runtime::executor;
 use runtime::log::{notice, warning};
 
 use crate::core::Core;
+use crate::storage::folders::unread::kept_name;
 use crate::storage::kept_copy::write_snapshot;
 use crate::storage::rdb::load::read_slots;
 use crate::storage::rdb::ownership::{foreign_slots, has_keys_in};
@@ -184,11 +185,7 @@ fn keep_aside(core: &mut Core, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
         return None;
     }
     probe::mark(Mark::StartKeepsForeignKeys);
-    let name = format!("{}.kept-{}", core.env.config().persistence.dbfilename, core.env.now_ms());
-    let mut kept = core.env.folder().join(&name);
-    if kept.exists() {
-        kept.set_file_name(name + "-2");
-    }
+    let kept = kept_name(&rdb_file(&core.env));
     let written = if core.saves.is_loaded && std::fs::hard_link(rdb_file(&core.env), &kept).is_ok() {
         durable::sync_folder_of(&kept)
     } else {
