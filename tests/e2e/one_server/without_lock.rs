@@ -162,6 +162,7 @@ fn requests_with_known_keys_do_not_lock_the_process_with_an_aof_and_a_replica() 
             "EVAL \"redis.call('PING') return redis.call('ECHO', redis.call('EXISTS', assert(KEYS[1]), KEYS[2]))\" 2 a d",
             "2",
         ),
+        ("EVAL \"return redis.pcall('BF.EXISTS', 'b', 1).err and redis.call('EXISTS', KEYS[1])\" 1 a", ":1"),
         ("FCALL sum 3 a d {b}n", ":3"),
         ("EVAL \"return #redis.call('TIME')\" 0", ":2"),
         (

@@ -209,6 +209,7 @@ mod tests {
             ("'DEL', unpack(KEYS)", true),
             ("'MSET', KEYS[1], 'a', KEYS[1], 'b'", true),
             ("'TIME'", true),
+            ("'CL.THROTTLE', 'other', ARGV[1]", true),
             ("'ZUNIONSTORE', KEYS[1], 2, KEYS[1], KEYS[2], 'WEIGHTS', ARGV[1], 1", true),
             ("'LMPOP', '1', KEYS[1], 'LEFT'", true),
             ("'SINTERCARD', #KEYS, unpack(KEYS)", true),

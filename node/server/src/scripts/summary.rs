@@ -200,8 +200,9 @@ impl Summary {
             self.selects = true;
             return;
         }
-        self.stays_with_keys &= command.is_some_and(stays_with_its_keys);
+        // The call fails. Some scripts try the command of a module first, and have a fallback.
         let Some(command) = command else { return };
+        self.stays_with_keys &= stays_with_its_keys(command);
         if command.is_on_all_keys() && command.has(table::WRITE) {
             self.keys
                 .insert((Source::All, if command.name == "swapdb" { Usage::SWAP } else { Usage::UNKNOWN }));
