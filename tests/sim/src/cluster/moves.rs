@@ -354,7 +354,9 @@ impl World {
         let lists_keys =
             |brain: &Cluster| brain.migrating_to(slot).is_some() && !brain.is_replaced_as_source(slot);
         let here = |brain: &Cluster| serves(brain) || lists_keys(brain);
-        let takes = |brain: &Cluster| serves(brain) || brain.importing_from(slot).is_some();
+        // Like any write, RESTORE gets CLUSTERDOWN unless the state is ok.
+        let takes =
+            |brain: &Cluster| brain.is_ok() && (serves(brain) || brain.importing_from(slot).is_some());
         let can = |i: usize, may: &dyn Fn(&Cluster) -> bool| {
             let node = &self.nodes[i];
             node.runs() && node.cluster.as_ref().is_some_and(|brain| brain.myself().is_master() && may(brain))
@@ -411,6 +413,8 @@ impl World {
         let now = self.now;
         let next = match stage {
             TransferStep::Establish if brain.has_open_slots() || self.is_open(source) => return None,
+            // The server refuses a second migration until the first has ended.
+            TransferStep::Pause if slots.iter().any(|slot| brain.is_granted(*slot)) => return None,
             TransferStep::Establish => {
                 self.with(target, |brain, _| _ = brain.forget_offers(&slots.iter().copied().collect()));
                 TransferStep::Pause
