@@ -76,6 +76,7 @@ struct Parsed {
     removed_seeds: Vec<String>,
     stands_in: u64,
     in_doubt: SlotSet,
+    without_keys: SlotSet,
     given_up: SlotSet,
     once_granted: SlotSet,
     kept_open: SlotSet,
@@ -146,6 +147,10 @@ impl Cluster {
         let given_up: SlotSet = of_others.chain(self.slots.given_up.iter()).collect();
         let sets = [
             ("slotsInDoubt", &in_doubt),
+            (
+                "slotsWithoutKeys",
+                &in_doubt.iter().filter(|slot| self.slots.without_keys.contains(*slot)).collect(),
+            ),
             ("slotsGivenUp", &given_up),
             ("slotsOnceGranted", &self.slots.once_granted),
             ("slotsKeptOpen", &self.slots_to_keep_open()),
@@ -275,6 +280,7 @@ impl Parsed {
                 "standsin" => self.stands_in = number(value, name)?,
                 "removedseed" => self.removed_seeds.push(value.to_owned()),
                 "slotsindoubt" => self.in_doubt = read_slot_list(value)?,
+                "slotswithoutkeys" => self.without_keys = read_slot_list(value)?,
                 "slotsgivenup" => self.given_up = read_slot_list(value)?,
                 "slotsoncegranted" => self.once_granted = read_slot_list(value)?,
                 "slotskeptopen" => self.kept_open = read_slot_list(value)?,
@@ -380,6 +386,9 @@ impl Parsed {
                 cluster.nodes[index].shard_id = cluster.nodes[master].shard_id;
             }
         }
+        // The moves may have ended while a replica was down. Its master tells it which are still in doubt.
+        cluster.slots.without_keys =
+            if cluster.myself().is_replica() { self.in_doubt.clone() } else { self.without_keys };
         cluster.slots.not_claimed = self.in_doubt;
         cluster.slots.given_up = self.given_up;
         for range in self.ranges {

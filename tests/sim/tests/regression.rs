@@ -156,6 +156,15 @@ fn a_replaced_redis_master_does_not_take_a_slot_in_doubt() {
     check_moves(9_500_456, Options { masters: 3, replicas: 1, ..Options::of_seed(9_500_456) });
 }
 
+/// With `--small`. A replica had missed the end of a move, and claimed the slot while the new owner was granting it. 9512590: it had
+/// restarted twice. 9518094: its master had other doubts, and it restarted after its promotion.
+#[test]
+fn a_doubt_from_before_the_restart_of_a_replica_does_not_prove_that_it_has_the_keys() {
+    for seed in [9_512_590, 9_518_094] {
+        check_moves(seed, Options { masters: 4, replicas: 1, ..Options::of_seed(seed) });
+    }
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

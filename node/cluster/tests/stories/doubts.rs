@@ -36,6 +36,40 @@ fn they_do_not_follow_the_former_master_into_another_shard() {
 }
 
 #[test]
+fn a_replica_that_has_missed_the_end_of_a_move_lets_the_new_owner_claim_first() {
+    for restarts_as_master in [false, true] {
+        let mut net = Net::cluster(5, 5);
+        let ([slot], target, next) = (first_slot(&net, 0), net.id(2), net.id(3));
+        tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+        net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+        net.advance(1500);
+        net.kill(SOURCE_REPLICA);
+        let source = net.id(0);
+        net.with(2, |node, now| node.take_granted_slots(&[slot], source, Some(0), now));
+        net.advance(500);
+        net.with(0, |node, now| node.end_grant(&[slot], now));
+        // The next grant is not taken, and does not begin to lapse yet.
+        net.apart = [[2, BYSTANDER]].into();
+        net.with(2, |node, now| assert!(node.grant_slots(&[slot], next, now)));
+        net.advance(3000);
+        net.restart(SOURCE_REPLICA);
+        net.advance(500);
+        net.ok(SOURCE_REPLICA, "failover takeover");
+        net.advance(500);
+        if restarts_as_master {
+            net.kill(SOURCE_REPLICA);
+            net.restart(SOURCE_REPLICA);
+        }
+        assert_eq!(net.nodes[SOURCE_REPLICA].slots_in_doubt(), [slot]);
+        net.advance(2000);
+        net.apart.clear();
+        net.reset_links(2);
+        net.advance(20_000);
+        assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot), "{restarts_as_master}");
+    }
+}
+
+#[test]
 fn a_late_heartbeat_of_its_master_does_not_give_a_replica_the_doubt_of_another_shard() {
     let mut net = Net::cluster(5, 5);
     let ([slot], source) = (first_slot(&net, 0), net.id(0));

@@ -417,6 +417,15 @@ fn a_replica_does_not_reopen_a_migration_that_has_ended() {
 }
 
 #[test]
+fn stored_doubts_are_read() {
+    let doubts = " slotsInDoubt 100-103 slotsWithoutKeys 102-103";
+    let me = format!("{} 127.0.0.1:7000@17000 myself,master - 0 0 2 connected 0-99", "a".repeat(40));
+    let text = format!("{me}\nvars currentEpoch 2 lastVoteEpoch 0{doubts}\n");
+    let node = Cluster::load(&text, config(0), Random::from_number(1), 0).unwrap();
+    assert!(node.nodes_conf().contains(doubts));
+}
+
+#[test]
 fn stored_offers_and_grants_are_read() {
     let (me, source) = ("a".repeat(40), "b".repeat(40));
     let text = format!(
