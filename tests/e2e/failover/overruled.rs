@@ -210,3 +210,20 @@ fn replicas_with_one_address_each_keep_a_copy() {
     expect(&mut Client::connect(ingress), "SET b 2;WAIT 2 0", ":2");
     assert_eq!(replicas.map(|(replica, _)| kept_value(&replica)), ["new", "new"]);
 }
+
+#[test]
+fn a_kept_aof_does_not_change_if_the_replica_restarts_with_the_original() {
+    let (mut master, ingress) = standalone("");
+    let (mut replica, follower) = standalone(&format!("--appendonly yes --replicaof 127.0.0.1 {ingress}"));
+    expect(&mut Client::connect(ingress), "SET a old;SAVE;SET a new;WAITAOF 0 1 0", "*[:0, :1]");
+    master.kill();
+    // The new AOF is never completed.
+    assert_eq!(ask(follower, "CONFIG SET rdb-key-save-delay 100000000"), "OK");
+    master.restart(&[]).unwrap();
+    wait_until("it has the older data", || ask(follower, "GET a") == "old");
+    [&mut master, &mut replica].into_iter().for_each(Process::kill);
+    replica.restart(&[]).unwrap();
+    wait_until("it has loaded its files", || ask(follower, "GET a") == "new");
+    expect(&mut Client::connect(follower), "REPLICAOF NO ONE;SET a later", "+OK");
+    assert_eq!(kept_value(&replica), "new");
+}
