@@ -8,6 +8,7 @@
 use base::Slot;
 
 use crate::effects::Effect;
+use crate::move_notes::MoveNote;
 use crate::node::{Node, NodeIndex};
 use crate::slot_set::{SlotBits, slots_of, without};
 use crate::state::Cluster;
@@ -357,7 +358,11 @@ impl Cluster {
         }
         // Only its master changes the keys of a replica, whatever an old file has said about its slots.
         if !taken.from_me.is_empty() && self.myself().is_master() {
-            self.slots.has_dropped_shard_keys |= self.same_shard(claimer, self.me);
+            if self.same_shard(claimer, self.me) {
+                self.slots.has_dropped_shard_keys = true;
+                self.effects
+                    .push_back(Effect::TellReplicas(MoveNote::Lost, taken.from_me.iter().copied().collect()));
+            }
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }
     }

@@ -9,8 +9,10 @@ use base::{NodeId, Slot};
 use bytes::Bytes;
 
 use crate::links::LinkId;
+use crate::move_notes::MoveNote;
 use crate::position::Position;
 use crate::siblings::SiblingMessage;
+use crate::slot_set::SlotSet;
 use crate::trunk::Order;
 
 /// Log levels, as in Redis's `loglevel`.
@@ -108,6 +110,8 @@ pub enum Effect {
     },
     /// Delete all keys of these slots, because another master owns them now.
     DeleteKeys(Vec<Slot>),
+    /// Put this note into the replication stream.
+    TellReplicas(MoveNote, SlotSet),
     /// Call [`crate::Cluster::report_keys`], unless the keys are still being loaded.
     ReportKeys {
         /// The node that asks.

@@ -3,14 +3,14 @@
 //! A note travels in the replication stream, so it is in order with the keys, and the master knows when it has arrived.
 //! Its text is a word, a node or `-`, and the slots: `offered NODE 1-5,9-9`. A request adds an epoch.
 
-use base::NodeId;
+use base::{NodeId, Slot};
 
 use crate::nodes_conf::{read_slot_list, slot_list};
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
 /// What has happened to some slots.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MoveNote {
     /// This node has sent all their keys, and the master is about to claim them (see `offers`).
     Offered(NodeId),
@@ -24,6 +24,8 @@ pub enum MoveNote {
     Kept,
     /// They are in doubt. A replica that has just joined the shard cannot know that.
     Doubted,
+    /// Another master of the shard has taken them, and this one is about to delete their keys.
+    Lost,
 }
 
 impl MoveNote {
@@ -36,6 +38,7 @@ impl MoveNote {
             MoveNote::Granted(to) => format!("granted {to} {slots}"),
             MoveNote::Dropped => format!("dropped - {slots}"),
             MoveNote::Doubted => format!("doubted - {slots}"),
+            MoveNote::Lost => format!("lost - {slots}"),
             MoveNote::Kept => format!("kept - {slots}"),
         }
     }
@@ -63,17 +66,25 @@ impl Cluster {
                 self.slots.grants.retain(|grant| !grant.is_of(&slots));
                 self.slots.requests.retain(|slot, _| !slots.contains(*slot));
             }
-            ("doubted", _) => {
-                for slot in slots.iter() {
-                    if self.slots.owner(slot).is_none_or(|owner| self.nodes[owner].is_replica()) {
-                        self.slots.not_claimed.insert(slot);
-                    }
-                    self.slots.without_keys.remove(slot);
-                }
-            }
+            ("doubted", _) => slots.iter().for_each(|slot| self.share_doubt(slot)),
+            ("lost", _) => self.slots.has_dropped_shard_keys = true,
             _ => {}
         }
         self.finish(now);
+    }
+
+    fn share_doubt(&mut self, slot: Slot) {
+        let owner = self.slots.owner(slot);
+        // This replica may have missed that the slot came to its shard. Otherwise the next heartbeat of the owner corrects it.
+        let is_elsewhere = owner.is_some_and(|owner| !self.same_shard(owner, self.me));
+        if is_elsewhere {
+            let master = self.my_master();
+            self.slots.rebind(&mut self.nodes, slot, master);
+        }
+        if is_elsewhere || owner.is_none_or(|owner| self.nodes[owner].is_replica()) {
+            self.slots.not_claimed.insert(slot);
+        }
+        self.slots.without_keys.remove(slot);
     }
 
     /// Forgets that `slots` were offered to this shard. Returns whether any of them was.

@@ -69,7 +69,7 @@ pub(crate) struct Slots {
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// When this master has learned that it was replaced, until its successor can have no offers left.
     pub(crate) replaced_at: Option<u64>,
-    /// This master has deleted keys that another master of its shard has, so it is no copy of the shard any more.
+    /// This node or its master has deleted keys that another master of its shard has, so it is no copy of the shard any more.
     pub(crate) has_dropped_shard_keys: bool,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
     pub(crate) grants: Vec<Grant>,

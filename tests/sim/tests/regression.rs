@@ -165,6 +165,14 @@ fn a_doubt_from_before_the_restart_of_a_replica_does_not_prove_that_it_has_the_k
     }
 }
 
+/// With `--small`. A replaced master deleted its keys, and a replica that had repeated that was elected after the successor.
+#[test]
+fn the_replica_of_an_emptied_master_is_not_elected() {
+    for seed in [9_520_537, 9_524_337] {
+        check_moves(seed, Options { masters: 3, replicas: 2, ..Options::of_seed(seed) });
+    }
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

@@ -70,6 +70,24 @@ fn a_replica_that_has_missed_the_end_of_a_move_lets_the_new_owner_claim_first() 
 }
 
 #[test]
+fn a_replica_shares_the_doubt_about_a_slot_that_came_while_it_was_down() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], next) = (first_slot(&net, 2), net.id(3));
+    net.kill(SOURCE_REPLICA);
+    grant_and_take(&mut net, &[slot], 2, 0);
+    net.advance(500);
+    net.with(2, |node, now| node.end_grant(&[slot], now));
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], next, now)));
+    net.advance(1000);
+    net.restart(SOURCE_REPLICA);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Doubted, slot);
+    net.advance(500);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.advance(30_000);
+    assert!(is_served_by(&net, slot, SOURCE_REPLICA));
+}
+
+#[test]
 fn a_late_heartbeat_of_its_master_does_not_give_a_replica_the_doubt_of_another_shard() {
     let mut net = Net::cluster(5, 5);
     let ([slot], source) = (first_slot(&net, 0), net.id(0));

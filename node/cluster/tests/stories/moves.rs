@@ -49,33 +49,41 @@ fn a_restart_does_not_revive_a_claim() {
 /// must follow its successor, whichever change it learns of last.
 #[test]
 fn a_master_emptied_by_a_failover_and_a_move_follows_its_successor() {
-    let mut net = Net::cluster(3, 3);
+    const OTHER_REPLICA: usize = 6;
+    let mut net = Net::cluster(3, 4);
     let successor = net.id(3);
     let slots: Vec<Slot> = net.nodes[0].myself().slots.iter().collect();
     let last = &slots[slots.len() - 1..];
     let staying = Config { allow_replica_migration: false, ..config(0) };
     net.with(0, |node, now| node.set_config(staying, now));
-    net.silent.insert(0);
+    net.silent.extend([0, OTHER_REPLICA]);
     net.advance(12_000);
     assert!(net.nodes[3].myself().is_master());
     net.ok(3, &format!("DELSLOTS {}", last[0].number()));
     // It learns of its successor first, and then of the move of its last slot.
-    net.silent = BTreeSet::from([1, 2, 4, 5]);
+    net.silent = BTreeSet::from([1, 2, 4, 5, OTHER_REPLICA]);
     net.advance(1000);
     assert_eq!(net.nodes[0].myself().slots.iter().collect::<Vec<_>>(), last);
+    let note = net.seen.iter().find_map(|(i, effect)| match effect {
+        Effect::TellReplicas(note, slots) if *i == 0 => Some(note.text(slots)),
+        _ => None,
+    });
+    net.with(OTHER_REPLICA, |node, now| node.apply_move_note(&note.unwrap_or_default(), now));
     net.with(1, |node, now| node.take_slots(last, successor, now));
     net.silent.clear();
     net.advance(6000);
     assert!(net.nodes[0].myself().is_replica());
     let master = net.nodes[0].myself().master.and_then(|master| net.nodes[0].node(master));
     assert_eq!(master.map(|node| node.id), Some(successor));
-    // It has deleted the keys, so its offset must not let it pass for a copy of the shard.
+    // It has deleted the keys, and so has its replica. Their offsets must not let them pass for copies of the shard.
     assert!(has_deleted(&net, 0, slots[0]));
-    let follows = net.seen.iter().filter_map(|(i, effect)| match effect {
-        Effect::BecomeReplicaOf { full_sync, .. } if *i == 0 => Some(*full_sync),
-        _ => None,
-    });
-    assert_eq!(Vec::from_iter(follows), [true]);
+    for node in [0, OTHER_REPLICA] {
+        let follows = net.seen.iter().filter_map(|(i, effect)| match effect {
+            Effect::BecomeReplicaOf { full_sync, .. } if *i == node => Some(*full_sync),
+            _ => None,
+        });
+        assert_eq!(Vec::from_iter(follows), [true], "{node}");
+    }
 }
 
 /// Whether node `i` sees itself as the owner of `slot` and all other nodes agree.

@@ -95,6 +95,9 @@ impl Core {
                 if self.loading.is_loading() && !self.alignment.awaits_start() => {}
             Effect::ReportKeys { to, slot } => migration::report_keys(self, to, slot),
             Effect::ReplicateSetSlot(slot, action) => self.replication.stream_set_slot(slot, action),
+            Effect::TellReplicas(note, slots) => {
+                _ = self.replication.send_move_note(&self.cluster, note, &slots)
+            }
             Effect::DeleteKeys(slots) => {
                 // A slot that was taken by force. No other core has these keys.
                 if slots.iter().any(|slot| {

@@ -374,6 +374,7 @@ impl World {
                 self.trace(|_| format!("node {i} deletes the keys of {slots:?}"));
                 self.moves.delete(i, &slots);
             }
+            Effect::TellReplicas(note, slots) => self.tell_replicas(i, note, &Vec::from_iter(slots.iter())),
             Effect::ReportKeys { to, slot } => {
                 let has_keys = self.moves.count(i, slot) > 0;
                 self.with(i, |brain, now| brain.report_keys(to, slot, has_keys, now));
