@@ -396,6 +396,24 @@ fn keys_from_another_process_are_saved_before_their_slot_is_taken() {
 }
 
 #[test]
+fn a_slot_in_doubt_gets_its_keys_from_the_file_of_its_former_core() {
+    let mut cores = Cores::start(&["--cluster-manual-failover-timeout", "200"]);
+    cores.run(0, &["SET b 1", "SAVE"]);
+    cores.move_slot(B, 0, 1);
+    (0..3).for_each(|core| _ = cores.run(core, &["CLUSTER SAVECONFIG"]));
+    cores.0.kill();
+    // As if the core had been granting the slot to another process.
+    let file = cores.folder(1).join("nodes.conf");
+    let text = fs::read_to_string(&file).unwrap();
+    assert!(text.contains(&format!("connected {B} ")), "{text}");
+    let text = text.replace(&format!("connected {B} "), "connected ");
+    fs::write(file, format!("{} slotsInDoubt {B}-{B}\n", text.trim_end())).unwrap();
+    cores.restart();
+    wait_until("it claims the slot again", || cores.0.log().contains("Reclaimed Slot"));
+    assert_eq!(cores.ask(1, "GET b"), "1");
+}
+
+#[test]
 fn a_removed_core_leaves_its_saved_keys_to_their_new_owner() {
     let mut cores = Cores::start(&["--cluster-allow-replica-migration", "no"]);
     cores.run(2, &["SET a 1", "SAVE"]);

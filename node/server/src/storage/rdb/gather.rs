@@ -79,7 +79,9 @@ pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Optio
     wait_for_siblings(core).await;
     let mut files = files_for(&core.borrow_mut(), &own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
-    let slots = core.borrow_mut().cluster.myself().slots.clone();
+    // It claims the slots in doubt again if no other node has taken them.
+    let mut slots = core.borrow().cluster.myself().slots.clone();
+    core.borrow().cluster.slots_in_doubt().into_iter().for_each(|slot| _ = slots.insert(slot));
     let (own_stamp, mut search, mut keys) = (own.stamp, Search::new(slots.clone(), own), 0);
     for file in &files {
         let wanted = search.wanted(&file.holding);
