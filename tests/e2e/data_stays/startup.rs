@@ -254,15 +254,25 @@ fn a_log_that_is_off_outlasts_a_rewrite() {
     assert_names(&log, &server.path("appendonlydir"), " is not read");
     server.restart(&[]);
     assert_eq!(server.ask("MGET a b"), OWN);
+    server.ask("SET c later");
+    // Only the first of these starts finds anything new to keep.
+    server.restart(&["--appendonly", "no"]);
     server.restart(&["--appendonly", "no"]);
     server.ask("CONFIG SET appendonly yes");
     wait_until("it is rewritten", || server.core(0).info("aof_rewrites") == "1");
-    server.stop();
-    let [kept] = &server.kept("appendonlydir")[..] else { panic!("it is not kept once: {log}") };
-    fs::remove_dir_all(server.path("appendonlydir")).unwrap();
-    fs::rename(kept, server.path("appendonlydir")).unwrap();
-    server.resume(&[]);
-    assert_eq!(server.ask("MGET a b"), OWN);
+    let mut kept = server.kept("appendonlydir");
+    kept.sort();
+    assert_eq!(kept.len(), 2, "{log}");
+    for (kept, later) in kept.iter().zip(["0", "1"]) {
+        server.stop();
+        fs::remove_dir_all(server.path("appendonlydir")).unwrap();
+        fs::rename(kept, server.path("appendonlydir")).unwrap();
+        server.resume(&[]);
+        assert_eq!(
+            [server.ask("MGET a b"), server.core(0).line("EXISTS c").to_string()],
+            [OWN, &format!(":{later}")]
+        );
+    }
 }
 
 #[test]
