@@ -86,10 +86,11 @@ impl Cluster {
         // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
         let master = &self.nodes[my_master];
         let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;
+        let is_from_other = |slot| self.is_arriving(slot) && self.importing_from(slot) != Some(claimer);
         let is_outdated = |slot: Slot| {
             is_replaced
                 && self.slots.not_claimed.contains(slot)
-                && (has_doubts && self.is_in_doubt(slot) || self.is_arriving(slot))
+                && (has_doubts && self.is_in_doubt(slot) || is_from_other(slot))
                 && self.slots.owner(slot) != Some(claimer)
                 || self.precedes_request(slot, claimer, epoch)
                 || claimer == my_master && self.precedes_doubt(slot, epoch)
@@ -382,7 +383,7 @@ impl Cluster {
             && self.nodes[self.my_master()].slots.is_empty()
             && self.node_epoch(self.me) < epoch
             && self.same_shard(claimer, self.me)
-            && !self.has_doubts_apart_from(claimer)
+            && !self.has_keys_apart_from(claimer)
     }
 
     /// Whether this node may join the shard of `taker`, which took its last slot. A master that imports slots by hand

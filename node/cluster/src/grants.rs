@@ -101,12 +101,12 @@ impl Cluster {
         self.finish(now);
     }
 
-    /// Whether the first heartbeat of `sender` as a master shows that it has replaced this node, and has slots in doubt. If
-    /// these are all, no claim will show it. Where there is an in-sync set, that alone tells.
-    pub(crate) fn is_doubting_successor(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
+    /// Whether the first heartbeat of `sender` as a master shows that it has replaced this node, although it may take no
+    /// slot: all are in doubt, or there are none. Where there is an in-sync set, that alone tells.
+    pub(crate) fn is_successor_without_claim(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
         let (node, myself) = (&self.nodes[sender], self.myself());
         node.master == Some(self.me)
-            && node.has_doubts
+            && (node.has_doubts || myself.slots.is_empty())
             && node.config_epoch > myself.config_epoch
             && !self.has_in_sync_set()
             && beat
@@ -318,12 +318,14 @@ impl Cluster {
         is_apart && self.same_shard(node, self.me) && !self.has_in_sync_set()
     }
 
-    /// Whether this master, which has no slots, would lose the keys of its predecessor's grants by following `other`. A
-    /// successor of this node, which has them too, would have no slots either.
-    pub(crate) fn has_doubts_apart_from(&self, other: NodeIndex) -> bool {
+    /// Whether this master, which has no slots, would lose the keys of its predecessor's grants or of an import by following
+    /// `other`. A successor of this node, which has them too, would have no slots either, or is known as such.
+    pub(crate) fn has_keys_apart_from(&self, other: NodeIndex) -> bool {
+        let imports =
+            self.myself().is_master() && !self.slots.importing.is_empty() && self.slots.replaced_at.is_none();
         self.is_second_master(other)
             && !self.nodes[other].slots.is_empty()
-            && self.slots_left_in_doubt().iter().any(|slot| self.slots.owner(*slot).is_some())
+            && (imports || self.slots_left_in_doubt().iter().any(|slot| self.slots.owner(*slot).is_some()))
     }
 
     /// Whether this master has slots in doubt.

@@ -127,6 +127,19 @@ impl Cluster {
         }
     }
 
+    /// Called at a start if a sibling with this `epoch` names this node as the owner of `slot`, and this node names none of the process.
+    /// It may have missed both that the sibling got the slot and that it has handed it over. Or it has passed the slot on.
+    fn doubt_handover(&mut self, slot: Slot, epoch: u64) {
+        if self.myself().is_master()
+            && self.slots.owner(slot).is_none_or(|owner| self.nodes[owner].config_epoch < epoch)
+        {
+            self.slots.unbind(&mut self.nodes, slot);
+            self.slots.given_up.remove(slot);
+            self.slots.not_claimed.insert(slot);
+            self.slots.without_keys.insert(slot);
+        }
+    }
+
     /// Reports slots that moved between siblings, so that the cores send commands to the new owner. `released` lists
     /// the slots and their previous owners.
     pub(crate) fn report_moves_between_siblings(&mut self, released: &[(Slot, NodeIndex)]) {
@@ -153,7 +166,7 @@ impl Cluster {
 
 /// Gives each slot one owner among the siblings, if the process died in the middle of handovers. Of several that claim
 /// it, the one with the greatest epoch keeps it. If none does and they name each other in a circle, the master of that
-/// circle with the greatest epoch takes it.
+/// circle with the greatest epoch takes it. Without a circle, it can be in doubt for the last one that is named.
 pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     let ids: Vec<NodeId> = siblings.iter().map(Cluster::my_id).collect();
     let mut orphans: BTreeMap<(usize, usize), Vec<Slot>> = BTreeMap::new();
@@ -178,6 +191,13 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
         let masters = (0..ids.len()).filter(is_in_circle).filter(|i| siblings[*i].myself().is_master());
         if let Some((taker, Some(giver))) = masters.max_by_key(epoch).map(|i| (i, named[i])) {
             orphans.entry((taker, giver)).or_default().push(slot);
+            continue;
+        }
+        for (giver, taker) in named.iter().enumerate() {
+            if let Some(taker) = taker.filter(|taker| named[*taker].is_none()) {
+                let epoch = siblings[giver].myself().config_epoch;
+                siblings[taker].doubt_handover(slot, epoch);
+            }
         }
     }
     for ((taker, giver), slots) in orphans {

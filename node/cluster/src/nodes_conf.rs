@@ -177,11 +177,12 @@ impl Cluster {
 
     /// The slots of a node as written to the file, without those it stopped claiming or `granted`. Otherwise this node would
     /// believe after a restart that the node still claims them, and would tell a new owner with a lesser epoch to give
-    /// them back. For a sibling all slots are written, because it may not have claimed slots that are being handed to
-    /// it; [`crate::resolve_handovers`] resolves that.
+    /// them back. For a sibling in another shard all slots are written, because it may not have claimed slots that are
+    /// being handed to it; [`crate::resolve_handovers`] resolves that.
     fn slots_to_remember(&self, index: NodeIndex, granted: &SlotSet) -> Cow<'_, SlotSet> {
         let node = &self.nodes[index];
-        if node.sibling || self.slots.not_claimed.is_empty() && granted.is_empty() {
+        let may_get_slots = node.sibling && !self.same_shard(index, self.me);
+        if may_get_slots || self.slots.not_claimed.is_empty() && granted.is_empty() {
             return Cow::Borrowed(&node.slots);
         }
         let claimed = without(&node.slots.bits(), &self.slots.not_claimed.bits());

@@ -242,7 +242,7 @@ impl Cluster {
             }
             // Once it has slots, a FAIL from its time as a replica would stay and take the cluster down.
             self.reachable_again(sender, now);
-            if self.is_doubting_successor(sender, beat) {
+            if self.is_successor_without_claim(sender, beat) {
                 self.leave_granted_slots();
             }
         }

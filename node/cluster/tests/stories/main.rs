@@ -20,4 +20,5 @@ mod moves_and_failovers;
 mod open_offers;
 mod orders;
 mod returning_target;
+mod second_masters;
 mod siblings;

@@ -5,6 +5,7 @@ use cluster::{Cluster, CommandError, Config, Effect, MoveNote, Random, Save, Set
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+use crate::second_masters::join_shards;
 
 /// The replicas of the source and of the target.
 pub const SOURCE_REPLICA: usize = 5;
@@ -530,11 +531,7 @@ fn a_target_that_was_replaced_does_not_defend_a_slot_that_its_successor_has_give
 #[test]
 fn a_move_between_two_masters_of_a_shard_is_no_failover() {
     for way in ["grant", "restart", "setslot"] {
-        let mut net = Net::cluster(3, 0);
-        let [own, other] = [0, 2].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
-        let texts = net.nodes.iter().map(|node| node.nodes_conf().replace(&other, &own)).enumerate();
-        let nodes = texts.map(|(i, text)| Cluster::load(&text, config(i), Random::from_number(1), net.now));
-        net = Net::of(nodes.map(Result::unwrap).collect(), net.now);
+        let mut net = join_shards(&Net::cluster(3, 0), 2);
         net.advance(3000);
         let ([slot], all) = (first_slot(&net, 0), net.nodes[0].myself().slots.clone());
         net.with(0, |node, now| node.prepare_grant(&all, now));

@@ -1,9 +1,12 @@
 //! Cores of one process: shared state, saved traffic and warnings.
 
 use crate::kit::{Net, config};
-use crate::moves::{has_deleted, is_served_by};
+use crate::moves::{grant_and_take, has_deleted, is_served_by};
+use crate::moves_and_failovers::tell;
 use base::{NodeId, Slot};
-use cluster::{ClientTransport, Cluster, Effect, ProcessId, Random, SetSlot, SiblingMessage, bootstrap};
+use cluster::{
+    ClientTransport, Cluster, Effect, MoveNote, ProcessId, Random, SetSlot, SiblingMessage, bootstrap,
+};
 
 const NOW: u64 = 1_700_000_000_000;
 
@@ -303,6 +306,49 @@ fn a_start_settles_a_handover_that_was_cut_short() {
         assert!(!node.find_node(giver).unwrap().slots.contains(slot));
     }
     assert!(net.logged(1, "Took over 2 slots"));
+}
+
+#[test]
+fn a_start_settles_a_handover_to_a_core_that_has_missed_how_the_giver_got_the_slot() {
+    let mut net = process(2, 1);
+    net.ok(2, "meet 127.0.0.1 7000");
+    net.advance(3000);
+    let (slot, taker) = ([Slot::ZERO], net.id(1));
+    grant_and_take(&mut net, &slot, 0, 2);
+    net.with(0, |node, now| node.end_grant(&slot, now));
+    net.advance(10_000);
+    let early = net.nodes[1].nodes_conf();
+    grant_and_take(&mut net, &slot, 2, 0);
+    net.with(2, |node, now| node.end_grant(&slot, now));
+    net.advance(10_000);
+    net.with(0, |node, now| node.give_slots(&slot, taker, now).unwrap());
+    let texts = [net.nodes[0].nodes_conf(), early, net.nodes[2].nodes_conf()];
+    let load = |i: usize| Cluster::load(&texts[i], config(i), Random::from_number(1), net.now).unwrap();
+    let mut nodes = Vec::from_iter((0..3).map(load));
+    cluster::resolve_handovers(&mut nodes[..2], net.now);
+    net = Net::of(nodes, net.now);
+    net.advance(20_000);
+    assert!(is_served_by(&net, Slot::ZERO, 1));
+}
+
+#[test]
+fn the_doubts_that_a_core_has_inherited_from_its_sibling_outlast_a_restart() {
+    let mut net = process(2, 1);
+    net.ok(2, "meet 127.0.0.1 7000");
+    net.advance(3000);
+    let slots = Vec::from_iter(net.nodes[1].myself().slots.iter());
+    grant_and_take(&mut net, &slots, 1, 0);
+    net.with(1, |node, now| node.end_grant(&slots, now));
+    net.ok(1, &format!("replicate {}", net.id(0)));
+    net.advance(3000);
+    let target = net.id(2);
+    tell(&mut net, 1, MoveNote::Granted(target), Slot::ZERO);
+    net.with(0, |node, now| assert!(node.grant_slots(&[Slot::ZERO], target, now)));
+    net.ok(1, "failover takeover");
+    assert_eq!(net.nodes[1].slots_in_doubt(), [Slot::ZERO]);
+    net.kill(1);
+    net.restart(1);
+    assert_eq!(net.nodes[1].slots_in_doubt(), [Slot::ZERO]);
 }
 
 #[test]

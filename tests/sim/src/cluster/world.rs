@@ -350,8 +350,8 @@ impl World {
                     self.nodes[i].offset = 0;
                     self.moves.join_shard(i);
                 }
-                // As in the server, a node that may have deleted keys is not elected before it has heard its master.
-                if self.options.moves && self.nodes[i].following.is_none() {
+                // As in the server, a node that may lack keys is not elected before it has heard its new master.
+                if self.options.moves {
                     self.nodes[i].master_last_seen = 0;
                 }
                 self.nodes[i].following = Some((id, self.now + wait));

@@ -1,0 +1,59 @@
+//! An asynchronous failover can leave a shard with two masters. Here these are node 0 and a later one.
+
+use cluster::{Cluster, Random, SlotSet, wire};
+
+use crate::kit::{Net, config};
+use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+
+/// Restarts all nodes with `second` in the shard of node 0.
+pub fn join_shards(net: &Net, second: usize) -> Net {
+    let [own, other] = [0, second].map(|i| format!("shard-id={}", net.nodes[i].myself().shard_id));
+    let texts = net.nodes.iter().map(|node| node.nodes_conf().replace(&other, &own)).enumerate();
+    let nodes = texts.map(|(i, text)| Cluster::load(&text, config(i), Random::from_number(1), net.now));
+    Net::of(nodes.map(Result::unwrap).collect(), net.now)
+}
+
+#[test]
+fn an_importer_accepts_the_claim_of_the_older_one_if_that_is_its_source() {
+    let mut net = join_shards(&Net::cluster(4, 0), 3);
+    net.advance(15_000);
+    let [slot] = first_slot(&net, 0);
+    // A replica that was down can believe that the later one has had the slot, and hear of the import from its master.
+    let sent = net.last_sent[&3].clone();
+    let Ok(wire::Packet::Full(header, body)) = wire::decode(&sent) else { panic!("no full packet") };
+    let more = SlotSet::from_iter(net.nodes[3].myself().slots.iter().chain([slot])).bits();
+    net.apart = [[0, 2]].into();
+    net.deliver(3, 2, &wire::encode(&wire::Packet::Full(wire::Header { slots: &more, ..header }, body)));
+    net.deliver(3, 2, &sent);
+    net.ok(2, &format!("setslot {slot} importing {}", net.id(0)));
+    net.apart.clear();
+    net.advance(10_000);
+    assert!(is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot));
+}
+
+#[test]
+fn one_without_slots_keeps_the_keys_that_it_imports_unless_its_own_replica_replaces_it() {
+    for (elected, stays) in [(4, true), (7, false)] {
+        let mut net = Net::cluster(4, 4);
+        let slots = Vec::from_iter(net.nodes[3].myself().slots.iter());
+        for i in [3, 7] {
+            net.with(i, |node, now| {
+                node.set_config(cluster::Config { allow_replica_migration: false, ..config(i) }, now)
+            });
+        }
+        grant_and_take(&mut net, &slots, 3, 2);
+        net.with(3, |node, now| node.end_grant(&slots, now));
+        net.advance(3000);
+        net = join_shards(&net, 3);
+        net.advance(15_000);
+        let [slot, other] = [1, 2].map(|i| first_slot(&net, i));
+        net.ok(3, &format!("setslot {} importing {}", slot[0], net.id(1)));
+        net.silent.insert(3);
+        net.ok(elected, "failover takeover");
+        grant_and_take(&mut net, &other, 2, elected);
+        net.silent.clear();
+        net.advance(5000);
+        assert!(is_served_by(&net, other[0], elected));
+        assert_eq!(net.nodes[3].myself().is_master(), stays, "{elected}");
+    }
+}
