@@ -92,7 +92,7 @@ pub struct LinkTask<'a> {
     scope: Scope,
     id: u64,
     attempted_at: Cell<Instant>,
-    /// The seconds to wait before the next connection.
+    /// The seconds of the next pause, after [`Ended::NoCopy`]; otherwise 0.
     delay: Cell<u32>,
 }
 
@@ -145,9 +145,6 @@ impl<'a> LinkTask<'a> {
         tls: Option<Arc<ClientConfig>>,
         read_bytes: usize,
     ) -> Result<Connection<'_>, Ended> {
-        if let seconds @ 1.. = self.delay.get() {
-            executor::sleep(Duration::from_secs(seconds.into())).await;
-        }
         self.report(Link::Connecting)?;
         let MasterReport { host: name, port, .. } = self.with_source(|source| source.master.clone())?;
         routine!("Connecting to PRIMARY {name}:{port}");
@@ -196,9 +193,10 @@ impl<'a> LinkTask<'a> {
         !matches!(ended, Ended::Unusable(_))
     }
 
-    /// Waits until the next attempt is due.
-    pub async fn pause(&self) {
-        executor::sleep(INTERVAL.saturating_sub(self.attempted_at.get().elapsed())).await;
+    /// Waits until the next attempt is due, but for no more than `longest` unless a copy has failed.
+    pub async fn pause(&self, longest: Duration) {
+        let usual = INTERVAL.saturating_sub(self.attempted_at.get().elapsed()).min(longest);
+        executor::sleep(usual.max(Duration::from_secs(self.delay.get().into()))).await;
         self.attempted_at.set(Instant::now());
     }
 }

@@ -59,7 +59,7 @@ async fn run(core: Rc<RefCell<Core>>, id: u64) {
     while let Err(ended) = link(&task).await
         && task.goes_on_after(&ended)
     {
-        task.pause().await;
+        task.pause(Duration::MAX).await;
         while matches!(ended, Ended::NoTurn) && core.borrow().shared.memory.has_second_copy() {
             executor::sleep(INTERVAL).await;
         }

@@ -44,7 +44,7 @@ pub(super) async fn run(core: Rc<RefCell<Core>>, id: u64) {
     let mut pause = if is_member(&core.borrow()) { FIRST_PAUSE } else { INTERVAL };
     while link(&task).await.is_err_and(|ended| task.goes_on_after(&ended)) {
         end_failover(&core, false).await;
-        executor::with_timeout(pause, task.pause()).await;
+        task.pause(pause).await;
         pause = INTERVAL.min(pause * 3 / 2);
     }
 }
