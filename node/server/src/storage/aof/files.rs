@@ -6,6 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -95,6 +96,14 @@ impl Folder {
     /// Opens an AOF file for appending; `fresh` truncates it first.
     pub fn open(&self, name: &str, fresh: bool) -> io::Result<File> {
         self.open_path(&self.path(name), fresh)
+    }
+
+    /// If the file `name` has another hard link: syncs it, so that another can follow it, and returns its size.
+    pub fn sync_if_linked(&self, name: &str) -> io::Result<Option<u64>> {
+        let file = self.open(name, false)?;
+        let metadata = file.metadata()?;
+        let synced = (metadata.nlink() > 1).then(|| file.sync_data().map(|()| metadata.len()));
+        synced.transpose().inspect_err(|e| warning!("Fail to fsync the AOF file {name}: {}", reason(e)))
     }
 
     /// Makes `name`, which the manifest does not have, a symbolic link to `file`.

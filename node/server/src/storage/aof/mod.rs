@@ -347,7 +347,11 @@ impl Aof {
 
     /// Opens the file to append to: the last incremental file that was loaded, or a new one. `node` is the core's ID.
     pub(super) fn open(&mut self, mut manifest: Manifest, node: NodeId) -> io::Result<()> {
-        let opened = manifest.incremental().last().map(|file| file.name.clone());
+        let mut opened = manifest.incremental().last().map(|file| file.name.clone());
+        // A kept copy consists of hard links, and must not get the new writes.
+        if let Some(size) = opened.as_ref().map_or(Ok(None), |name| self.folder.sync_if_linked(name))? {
+            (opened, self.other_bytes) = (None, self.other_bytes + size);
+        }
         let name = match &opened {
             Some(name) => name.clone(),
             None => manifest.begin_incremental(self.folder.prefix()).to_owned(),

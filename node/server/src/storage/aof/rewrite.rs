@@ -4,7 +4,6 @@
 //! to a temporary file. Commands that run meanwhile are appended to the next incremental file.
 
 use std::cell::RefCell;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::{fs, io};
@@ -322,14 +321,7 @@ pub(in crate::storage) fn open_aof(core: &mut Core) -> io::Result<()> {
         write_first_base(core, format, &core.aof.folder.path(&base))?;
         notice!("Creating AOF base file {base} on server start");
     }
-    core.aof.open(manifest, core.cluster.my_id())?;
-    // A kept copy consists of hard links, and must not get the new writes.
-    let last = core.aof.manifest().incremental().last().map(|file| core.aof.folder.path(&file.name));
-    let is_shared = last.is_some_and(|path| fs::metadata(path).is_ok_and(|file| file.nlink() > 1));
-    if is_shared && core.aof.begin_next_file(&core.env, core.cluster.my_id()).is_err() {
-        core.aof.rewrites.schedule();
-    }
-    Ok(())
+    core.aof.open(manifest, core.cluster.my_id())
 }
 
 /// Writes the base file of an AOF that is created at startup, blocking.
