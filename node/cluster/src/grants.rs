@@ -359,7 +359,12 @@ impl Cluster {
         self.slots.not_claimed.iter().filter(|slot| self.is_in_doubt(*slot)).collect()
     }
 
-    /// Those that a predecessor or an earlier run of this master has left in doubt.
+    /// The slots of this node, and those that it may claim again. It needs the keys of both.
+    pub fn slots_with_doubts(&self) -> SlotSet {
+        self.myself().slots.iter().chain(self.slots_in_doubt()).collect()
+    }
+
+    /// Those in doubt that a predecessor or an earlier run of this master has left in doubt.
     pub(crate) fn slots_left_in_doubt(&self) -> Vec<Slot> {
         self.slots_in_doubt().into_iter().filter(|slot| self.owner(*slot) != Owner::Me).collect()
     }

@@ -146,8 +146,8 @@ impl Home {
         unfinished: Option<Operation>,
         is_alone: bool,
     ) -> Home {
-        let (files, myself, node) =
-            (DataFiles::of(config, folder), state.myself(), state.my_id().to_string());
+        let (files, slots, node) =
+            (DataFiles::of(config, folder), state.slots_with_doubts(), state.my_id().to_string());
         let (prefix, has_previous_aof) =
             (&config.persistence.appendfilename, !is_alone && files.previous_aof().exists());
         let goes_back = has_previous_aof && unfinished == Some(Operation::NewAofs);
@@ -181,12 +181,12 @@ impl Home {
         };
         Home {
             is_leaving: false,
-            role: match myself.is_master() && (!myself.slots.is_empty() || state.has_open_slots()) {
+            role: match state.myself().is_master() && (!slots.is_empty() || state.has_open_slots()) {
                 true => Role::Owner,
                 false if state.nodes().count() > 1 => Role::Spare,
                 false => Role::Unknown,
             },
-            slots: myself.slots.clone(),
+            slots,
             dump: files.dump.exists().then(|| holding(&files.dump)),
             is_dump_replaceable: files.is_replaceable(),
             moved: Dump::kept_beside(&files.dump).iter().map(|dump| dump.holding.stamp).collect(),

@@ -395,22 +395,60 @@ fn keys_from_another_process_are_saved_before_their_slot_is_taken() {
     assert_eq!(cores.files(".moved-"), Vec::<PathBuf>::new());
 }
 
+/// Ends the process as if `core` had been granting the slots `range`, the first in its line, to another process.
+fn end_in_doubt(cores: &mut Cores, core: u16, range: &str) {
+    (0..3).for_each(|core| _ = cores.run(core, &["CLUSTER SAVECONFIG"]));
+    cores.0.kill();
+    let file = cores.folder(core).join("nodes.conf");
+    let text = fs::read_to_string(&file).unwrap();
+    assert!(text.contains(&format!("connected {range}")), "{text}");
+    let text = text.replace(&format!("connected {range}"), "connected");
+    fs::write(file, format!("{} slotsInDoubt {range}\n", text.trim_end())).unwrap();
+}
+
 #[test]
 fn a_slot_in_doubt_gets_its_keys_from_the_file_of_its_former_core() {
     let mut cores = Cores::start(&["--cluster-manual-failover-timeout", "200"]);
     cores.run(0, &["SET b 1", "SAVE"]);
     cores.move_slot(B, 0, 1);
-    (0..3).for_each(|core| _ = cores.run(core, &["CLUSTER SAVECONFIG"]));
-    cores.0.kill();
-    // As if the core had been granting the slot to another process.
-    let file = cores.folder(1).join("nodes.conf");
-    let text = fs::read_to_string(&file).unwrap();
-    assert!(text.contains(&format!("connected {B} ")), "{text}");
-    let text = text.replace(&format!("connected {B} "), "connected ");
-    fs::write(file, format!("{} slotsInDoubt {B}-{B}\n", text.trim_end())).unwrap();
+    end_in_doubt(&mut cores, 1, &B.to_string());
     cores.restart();
     wait_until("it claims the slot again", || cores.0.log().contains("Reclaimed Slot"));
     assert_eq!(cores.ask(1, "GET b"), "1");
+}
+
+#[test]
+fn a_core_whose_slots_are_all_in_doubt_needs_its_files() {
+    let mut cores = Cores::start(&["--appendonly", "yes"]);
+    cores.run(2, &["SET a 1"]);
+    let nodes = cores.ask(2, "CLUSTER NODES");
+    let range = nodes.lines().find(|line| line.contains("myself")).and_then(|line| line.rsplit(' ').next());
+    end_in_doubt(&mut cores, 2, range.unwrap());
+    for core in [0, 1] {
+        let file = cores.folder(core).join("nodes.conf");
+        fs::write(&file, fs::read_to_string(&file).unwrap().replace(range.unwrap(), "")).unwrap();
+    }
+    let refusal = cores.0.restart(&["--cores", "2"]).expect_err("the core is needed");
+    assert!(refusal.contains("has slots"), "{refusal}");
+    fs::remove_dir_all(cores.folder(2).join("appendonlydir")).unwrap();
+    let refusal = cores.0.restart(&[]).expect_err("its AOF is needed");
+    assert!(refusal.contains("is missing"), "{refusal}");
+}
+
+#[test]
+fn a_slot_that_was_saved_while_in_doubt_keeps_its_keys_after_a_move() {
+    let mut cores = Cores::start(&[]);
+    cores.run(0, &["SET b 1"]);
+    cores.move_slot(B, 0, 1);
+    cores.run(1, &["SAVE"]);
+    end_in_doubt(&mut cores, 1, &B.to_string());
+    cores.0.restart(&["--cluster-manual-failover-timeout", "1000000"]).unwrap();
+    wait_until("it has saved", || cores.ask(1, "SAVE") == "OK");
+    cores.run(1, &["CONFIG SET cluster-manual-failover-timeout 200"]);
+    cores.wait_until_up();
+    cores.move_slot(B, 1, 2);
+    cores.crash();
+    assert_eq!(cores.ask(2, "GET b"), "1");
 }
 
 #[test]

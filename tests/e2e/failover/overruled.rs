@@ -1,5 +1,6 @@
 //! A replica keeps its files if a restarted master may have older data.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -91,9 +92,13 @@ fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
 
 /// A process with one core, and the port of its ingress.
 fn standalone(more: &str) -> (Process, u16) {
+    with_cores(1, more)
+}
+
+fn with_cores(cores: u16, more: &str) -> (Process, u16) {
     let ingress = free_ports(1);
     let line = format!("--bootstrap yes --ingress-port {ingress} --repl-diskless-sync-delay 0 {more}");
-    let process = ringmaster(1, &Vec::from_iter(line.split_whitespace()));
+    let process = ringmaster(cores, &Vec::from_iter(line.split_whitespace()));
     wait_until("it is ready", || process.log().contains("Ready to accept"));
     (process, ingress)
 }
@@ -211,10 +216,15 @@ fn replicas_with_one_address_each_keep_a_copy() {
     assert_eq!(replicas.map(|(replica, _)| kept_value(&replica)), ["new", "new"]);
 }
 
+/// The directories of a process with two cores.
+fn directories(process: &Process) -> [PathBuf; 2] {
+    [0, 1].map(|core| process.folder.join((process.port + core).to_string()))
+}
+
 #[test]
 fn a_kept_aof_does_not_change_if_the_replica_restarts_with_the_original() {
     let (mut master, ingress) = standalone("");
-    let (mut replica, follower) = standalone(&format!("--appendonly yes --replicaof 127.0.0.1 {ingress}"));
+    let (mut replica, follower) = with_cores(2, &format!("--appendonly yes --replicaof 127.0.0.1 {ingress}"));
     expect(&mut Client::connect(ingress), "SET a old;SAVE;SET a new;WAITAOF 0 1 0", "*[:0, :1]");
     master.kill();
     // The new AOF is never completed.
@@ -222,8 +232,45 @@ fn a_kept_aof_does_not_change_if_the_replica_restarts_with_the_original() {
     master.restart(&[]).unwrap();
     wait_until("it has the older data", || ask(follower, "GET a") == "old");
     [&mut master, &mut replica].into_iter().for_each(Process::kill);
+    let copies = directories(&replica).map(|directory| kept(&directory).remove(0));
+    let content = || {
+        let files = copies.iter().flat_map(|copy| fs::read_dir(copy).unwrap());
+        BTreeSet::from_iter(files.map(|file| fs::read(file.unwrap().path()).unwrap()))
+    };
+    let before = content();
     replica.restart(&[]).unwrap();
     wait_until("it has loaded its files", || ask(follower, "GET a") == "new");
-    expect(&mut Client::connect(follower), "REPLICAOF NO ONE;SET a later", "+OK");
-    assert_eq!(kept_value(&replica), "new");
+    expect(&mut Client::connect(follower), "REPLICAOF NO ONE;MSET a later b too", "+OK");
+    assert!(content() == before);
+    replica.kill();
+    replica.restart(&["--replicaof", "no", "one"]).unwrap();
+    wait_until("it has the later write", || ask(follower, "GET a") == "later");
+}
+
+#[test]
+fn the_copies_of_several_cores_load_only_together() {
+    for (appendonly, name) in [("no", "dump.rdb"), ("yes", "appendonlydir")] {
+        let (mut master, ingress) = standalone("");
+        let (replica, follower) = with_cores(2, &format!("--appendonly {appendonly}"));
+        set_save_points(follower);
+        assert_eq!(ask(follower, &format!("REPLICAOF 127.0.0.1 {ingress}")), "OK");
+        expect(&mut Client::connect(ingress), "MSET a 1 b 2;WAIT 1 0", ":1");
+        if appendonly == "yes" {
+            expect(&mut Client::connect(ingress), "MSET a 1 b 2;WAITAOF 0 1 0", "*[:0, :1]");
+        }
+        master.kill();
+        master.restart(&[]).unwrap();
+        wait_until("it has lost the keys", || Client::connect(follower).line("DBSIZE").to_string() == ":0");
+
+        let (mut reader, port) = with_cores(2, "");
+        reader.kill();
+        let ends = Vec::from_iter(directories(&replica).into_iter().zip(directories(&reader)));
+        let put = |(from, to): &(PathBuf, PathBuf)| fs::rename(&kept(from)[0], to.join(name)).unwrap();
+        put(&ends[0]);
+        let refusal = reader.restart(&["--appendonly", appendonly]).expect_err("a core has no file");
+        assert!(refusal.contains("is missing"), "{refusal}");
+        put(&ends[1]);
+        reader.restart(&["--appendonly", appendonly]).unwrap();
+        wait_until("it has both keys", || Client::connect(port).line("EXISTS a b").to_string() == ":2");
+    }
 }

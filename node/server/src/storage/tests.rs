@@ -186,7 +186,7 @@ fn a_source_that_has_not_heard_of_the_end_of_a_move_does_not_save_the_slot_as_it
         core.request(admin, &format!("CLUSTER SETSLOT {slot} {state}"));
     };
     let holders = |cores: [&Core; 2]| {
-        let mut claims = cores.map(|core| claim_of(&core.cluster, Default::default(), |_| false));
+        let mut claims = cores.map(claim_of);
         resolve_claims(&mut claims);
         claims.map(|claim| (claim.slots.contains(slot), claim.parts.contains(slot)))
     };

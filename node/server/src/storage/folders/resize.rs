@@ -148,12 +148,14 @@ fn load(file: &Path) -> Result<Cluster, String> {
 
 /// Why `core` is needed, and what ends that. After a crash, only the cores that `stay` may know of slots it was given.
 fn reason_to_keep(core: &Cluster, stay: &[Cluster]) -> Option<&'static str> {
-    let mut views = stay.iter().chain([core]).filter_map(|view| view.find_node(core.my_id()));
+    let views = stay.iter().filter_map(|view| Some(&view.find_node(core.my_id())?.slots));
     // The core that gives a slot away saves last, so its file may still claim it.
     let newer =
         || stay.iter().map(Cluster::myself).filter(|taker| taker.config_epoch > core.myself().config_epoch);
     let is_taken = |slot| newer().any(|taker| taker.slots.contains(slot));
-    if core.has_open_slots() || views.any(|node| !node.slots.iter().all(is_taken)) {
+    if core.has_open_slots()
+        || views.chain([&core.slots_with_doubts()]).any(|slots| !slots.iter().all(is_taken))
+    {
         return Some("has slots: move them away first (CLUSTER MIGRATESLOTS)");
     }
     // A core that gives its last slot away may become a replica of the sibling that got it, which protects nothing.

@@ -79,9 +79,7 @@ pub(in crate::storage) async fn gather_slots(core: &RefCell<Core>, author: Optio
     wait_for_siblings(core).await;
     let mut files = files_for(&core.borrow_mut(), &own);
     files.sort_by_key(|file| Reverse(file.holding.stamp));
-    // It claims the slots in doubt again if no other node has taken them.
-    let mut slots = core.borrow().cluster.myself().slots.clone();
-    core.borrow().cluster.slots_in_doubt().into_iter().for_each(|slot| _ = slots.insert(slot));
+    let slots = core.borrow().cluster.slots_with_doubts();
     let (own_stamp, mut search, mut keys) = (own.stamp, Search::new(slots.clone(), own), 0);
     for file in &files {
         let wanted = search.wanted(&file.holding);
@@ -191,7 +189,7 @@ fn keep_aside(core: &mut Core, slots: &SlotSet, fate: &str) -> Option<PathBuf> {
     let written = if core.saves.is_loaded && std::fs::hard_link(rdb_file(&core.env), &kept).is_ok() {
         durable::sync_folder_of(&kept)
     } else {
-        write_snapshot(core, Some(slots_where(|slot| slots.contains(slot))), &kept)
+        write_snapshot(core, Some(slots_where(|slot| slots.contains(slot))), None, &kept)
     };
     let outcome = match &written {
         Ok(()) => format!("They are kept in {}", kept.display()),

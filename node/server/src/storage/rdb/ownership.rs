@@ -9,6 +9,7 @@
 use base::Slot;
 use base::probe::{self, Mark};
 use cluster::{Cluster, Owner, SlotSet};
+use recovery::dumps::Holding;
 
 use crate::core::Core;
 use crate::keyspace::Data;
@@ -23,12 +24,21 @@ pub struct Claim {
     pub slots: SlotSet,
     /// Those of its own that it is giving away.
     leaving: SlotSet,
+    /// The slots in doubt of which it has keys. They may move to a sibling before the next save.
+    doubted: SlotSet,
     /// The slots of which MIGRATE is bringing keys.
     pub parts: SlotSet,
     /// The slots of which it has an incomplete copy.
     pub arriving: SlotSet,
     /// The slots that a sibling serves by now, and may have changed.
     pub taken: SlotSet,
+}
+
+impl Claim {
+    /// What a file with this `stamp` says about these keys.
+    pub fn holding(&self, stamp: u64) -> Holding {
+        Holding { stamp, slots: self.slots.clone(), parts: self.parts.clone(), commit: Vec::new() }
+    }
 }
 
 /// Leaves each slot to one of the masters that serve it. The source of a move hears of its end later than the target, and so
@@ -51,6 +61,9 @@ pub fn resolve_claims(claims: &mut [Claim]) {
             loser.taken.insert(slot);
         }
     }
+    for Claim { slots, doubted, .. } in claims.iter_mut() {
+        doubted.iter().filter(|slot| !seen.contains(*slot)).for_each(|slot| _ = slots.insert(slot));
+    }
     // A replica lags behind a master of its process, unless its own master has taken the slot from that one.
     let (masters, replicas): (Vec<_>, Vec<_>) = claims.iter_mut().partition(|claim| claim.is_master);
     for replica in replicas {
@@ -65,10 +78,11 @@ pub fn resolve_claims(claims: &mut [Claim]) {
     }
 }
 
-/// What this core has now. An atomic migration is copying the slots `arriving` to it, and `exported` away.
-pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) -> bool) -> Claim {
-    let myself = cluster.myself();
-    let is_leaving = |slot: &Slot| exported(*slot) || cluster.migrating_to(*slot).is_some();
+/// What this core has now.
+pub fn claim_of(Core { cluster, migration, data, .. }: &Core) -> Claim {
+    let (myself, arriving) = (cluster.myself(), SlotSet::from_iter(migration.importing_slots()));
+    let is_kept = |slot: &Slot| has_keys_in(data, *slot) && !arriving.contains(*slot);
+    let is_leaving = |slot: &Slot| migration.is_exporting(*slot) || cluster.migrating_to(*slot).is_some();
     let mut parts = SlotSet::default();
     if cluster.has_open_slots() && myself.is_master() {
         parts = Slot::all()
@@ -80,6 +94,7 @@ pub fn claim_of(cluster: &Cluster, arriving: SlotSet, exported: impl Fn(Slot) ->
         epoch: cluster.shard_epoch(),
         slots: cluster.shard_slots().iter().filter(|slot| !arriving.contains(*slot)).collect(),
         leaving: myself.slots.iter().filter(is_leaving).collect(),
+        doubted: cluster.slots_in_doubt().into_iter().filter(is_kept).collect(),
         parts,
         arriving,
         taken: SlotSet::default(),

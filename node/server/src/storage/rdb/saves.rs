@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use base::probe::{self, Mark};
-use cluster::{Cluster, SlotSet};
+use cluster::Cluster;
 use commands::Error;
 use futures_lite::future;
 use recovery::dumps::Holding;
@@ -169,7 +169,7 @@ fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
         let is_requested = end_if_over(core);
         let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
         let current = if is_forced { None } else { current_file(core) };
-        let claim = claim_of(&core.cluster, slots_copied_in(core), |slot| core.migration.is_exporting(slot));
+        let claim = claim_of(core);
         Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
     });
     let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
@@ -193,13 +193,7 @@ fn plan_files(env: &Env, commits: &Commits, cluster: &Cluster, reports: &[Report
             Some((holding, _)) => (holding.clone(), None),
             None => {
                 let stamp = commits.next_stamp();
-                let holding = Holding {
-                    stamp,
-                    slots: claim.slots.clone(),
-                    parts: claim.parts.clone(),
-                    commit: Vec::new(),
-                };
-                (holding, Some(folder.join(temporary_name(cluster, "temp", stamp, "rdb"))))
+                (claim.holding(stamp), Some(folder.join(temporary_name(cluster, "temp", stamp, "rdb"))))
             }
         };
         Part { holding, is_master: claim.is_master, path, temporary }
@@ -329,9 +323,4 @@ async fn save_in_background(core: Rc<RefCell<Core>>, commit: u64, snapshot: Snap
         let _ = executor::remove(&temporary).await;
     }
     end_if_over(&mut core.borrow_mut());
-}
-
-/// The slots whose keys an atomic migration is copying to this core.
-fn slots_copied_in(core: &Core) -> SlotSet {
-    core.migration.importing_slots().collect()
 }
