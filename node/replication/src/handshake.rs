@@ -72,7 +72,7 @@ enum PendingRequest {
 }
 
 /// A handshake in progress.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Handshake {
     greeting: ReplicaInfo,
     pending: VecDeque<PendingRequest>,
@@ -86,15 +86,7 @@ pub struct Handshake {
 impl Handshake {
     /// Starts a handshake. The first request is in [`Handshake::output`].
     pub fn new(greeting: ReplicaInfo) -> Handshake {
-        let mut handshake = Handshake {
-            greeting,
-            pending: VecDeque::new(),
-            line: Vec::new(),
-            output: Vec::new(),
-            notes: Vec::new(),
-            place: None,
-            remark: String::new(),
-        };
+        let mut handshake = Handshake { greeting, ..Handshake::default() };
         if handshake.greeting.is_member {
             handshake.send_request(PendingRequest::RelayOff, &[b"RELAY", b"OFF"]);
         }

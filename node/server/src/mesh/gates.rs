@@ -205,6 +205,7 @@ struct Gate {
 }
 
 /// The gates of all cores, as one of them uses them.
+#[derive(Default)]
 pub struct Gates {
     all: Arc<[Gate]>,
     /// The number of the last [`Ticket`].
@@ -230,12 +231,7 @@ impl Gates {
             all: all.clone(),
             tickets: Arc::clone(&tickets),
             own,
-            arrived: VecDeque::new(),
-            begun: 0,
-            next_part: (0, 0),
-            shown: Promise::default(),
-            shows_unserved: false,
-            is_closed: false,
+            ..Gates::default()
         })
     }
 

@@ -85,14 +85,6 @@ impl Producer {
     }
 }
 
-/// A snapshot on its way to replicas.
-#[derive(Clone, Copy)]
-struct Transfer {
-    scope: Scope,
-    /// It goes directly to the sockets, and not through a file.
-    to_sockets: bool,
-}
-
 /// Why a snapshot was not sent completely.
 enum SendError {
     /// All its receivers disconnected.
@@ -212,9 +204,9 @@ fn family_of(replica: &Replica, file_family: Family) -> Family {
 }
 
 impl Replication {
-    fn receivers_of(&self, env: &Env, transfer: Transfer) -> Vec<u32> {
+    fn receivers_of(&self, env: &Env, scope: Scope) -> Vec<u32> {
         let of_this = |replica: &&Replica| replica.stage == ReplicaState::Receiving;
-        self.read(transfer.scope, |stream| {
+        self.read(scope, |stream| {
             stream.replicas.of_core(env.index()).filter(of_this).map(|replica| replica.index).collect()
         })
     }
@@ -223,11 +215,11 @@ impl Replication {
     fn advance_full_sync(
         &mut self,
         env: &Env,
-        transfer: Transfer,
+        scope: Scope,
         index: u32,
         next: impl FnOnce(&Replica) -> ReplicaState,
     ) -> Option<Replica> {
-        self.change(transfer.scope, |stream| {
+        self.change(scope, |stream| {
             let replica = stream.replicas.get(env.index(), index);
             // Another core may have dropped it just now.
             let replica = replica.filter(|replica| replica.stage == ReplicaState::Receiving)?;
@@ -265,7 +257,7 @@ fn start_full_sync(core: &mut Core, group: Group, producer: Producer) {
         core.replication.repeat_waiting_set_slots();
         core.replication.repeat_move_notes(&core.cluster);
     }
-    core.spawn(move |core| send_snapshot(core, Transfer { scope, to_sockets }, producer));
+    core.spawn(move |core| send_snapshot(core, scope, to_sockets, producer));
 }
 
 fn begin_replica_snapshot(core: &mut Core, group: &Group) -> SnapshotId {
@@ -295,9 +287,9 @@ fn begin_replica_snapshot(core: &mut Core, group: &Group) -> SnapshotId {
 }
 
 /// Appends the next bytes of the snapshot to the output of all receivers.
-fn send_snapshot_bytes(core: &mut Core, transfer: Transfer, bytes: &Bytes) {
+fn send_snapshot_bytes(core: &mut Core, scope: Scope, bytes: &Bytes) {
     core.replication.full_sync.has_sent = true;
-    for index in core.replication.receivers_of(&core.env, transfer) {
+    for index in core.replication.receivers_of(&core.env, scope) {
         if let Some(client) = core.clients.get_mut(index) {
             client.reply_mut().shared(bytes.clone());
         }
@@ -305,51 +297,16 @@ fn send_snapshot_bytes(core: &mut Core, transfer: Transfer, bytes: &Bytes) {
     }
 }
 
-/// Whether all receivers have room for more bytes; `None` if there are no receivers left.
-fn receivers_have_room(core: &Core, transfer: Transfer) -> Option<bool> {
-    let receivers = core.replication.receivers_of(&core.env, transfer);
-    let window = probe::limit(WINDOW_BYTES, 256);
-    let full = |index: &u32| core.clients.get(*index).is_some_and(|c| c.unsent() >= window);
-    if receivers.is_empty() { None } else { Some(!receivers.iter().any(full)) }
-}
-
-fn end_full_sync(core: &mut Core, transfer: Transfer, producer: Producer, outcome: Result<(), SendError>) {
-    if let Producer::Core(snapshot) = producer {
-        storage::end_snapshot(core, snapshot);
-    }
-    core.replication.full_sync.is_busy = false;
-    match outcome {
-        Ok(()) => core
-            .replication
-            .receivers_of(&core.env, transfer)
-            .into_iter()
-            .for_each(|index| snapshot_sent(core, transfer, index)),
-        Err(SendError::Unwanted) => {
-            probe::mark(Mark::FullSyncIsAbandoned);
-            notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
-        }
-        Err(broken) => {
-            if let SendError::Io(error) = broken {
-                warning!("SYNC failed. The snapshot could not be written or read: {error}");
-            }
-            for index in core.replication.receivers_of(&core.env, transfer) {
-                core.replication.advance_full_sync(&core.env, transfer, index, |_| ReplicaState::Dropped);
-                core.clients.close(index);
-            }
-        }
-    }
-}
-
 /// All bytes of the snapshot were queued for the replica at `index`: the next state begins.
-fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
-    let next = |replica: &Replica| match (replica.snapshot_only, transfer.to_sockets) {
+fn snapshot_sent(core: &mut Core, scope: Scope, to_sockets: bool, index: u32) {
+    let next = |replica: &Replica| match (replica.snapshot_only, to_sockets) {
         (true, _) => ReplicaState::SnapshotSent,
         // The replica looks for the marker at the end of what it reads, so nothing may follow until its first
         // acknowledgement.
         (false, true) => ReplicaState::Loading,
         (false, false) => ReplicaState::Online,
     };
-    let Some(replica) = core.replication.advance_full_sync(&core.env, transfer, index, next) else { return };
+    let Some(replica) = core.replication.advance_full_sync(&core.env, scope, index, next) else { return };
     let name = replica.name();
     match replica.stage {
         ReplicaState::SnapshotSent => {
@@ -367,48 +324,67 @@ fn snapshot_sent(core: &mut Core, transfer: Transfer, index: u32) {
 }
 
 /// Waits until all receivers have room; an error if none is left.
-async fn wait_for_room(core: &RefCell<Core>, transfer: Transfer) -> Result<(), SendError> {
+async fn wait_for_room(core: &RefCell<Core>, scope: Scope) -> Result<(), SendError> {
     poll_fn(|context| {
         let core = &mut *core.borrow_mut();
-        match receivers_have_room(core, transfer) {
-            None => Poll::Ready(Err(SendError::Unwanted)),
-            Some(true) => Poll::Ready(Ok(())),
-            Some(false) => {
-                probe::mark(Mark::FullSyncWaitsForReplica);
-                core.replication.full_sync.waker = Some(context.waker().clone());
-                Poll::Pending
-            }
+        let receivers = core.replication.receivers_of(&core.env, scope);
+        let window = probe::limit(WINDOW_BYTES, 256);
+        if !receivers.iter().any(|index| core.clients.get(*index).is_some_and(|it| it.unsent() >= window)) {
+            return Poll::Ready(if receivers.is_empty() { Err(SendError::Unwanted) } else { Ok(()) });
         }
+        probe::mark(Mark::FullSyncWaitsForReplica);
+        core.replication.full_sync.waker = Some(context.waker().clone());
+        Poll::Pending
     })
     .await
 }
 
-async fn send_snapshot(core: Rc<RefCell<Core>>, transfer: Transfer, mut producer: Producer) {
-    let outcome = if transfer.to_sockets {
-        send_from_keys(&core, transfer, &mut producer).await
+async fn send_snapshot(core: Rc<RefCell<Core>>, scope: Scope, to_sockets: bool, mut producer: Producer) {
+    let outcome = if to_sockets {
+        send_from_keys(&core, scope, &mut producer).await
     } else {
         let path = temporary_path(&core.borrow().env, &core.borrow().cluster, "temp-repl", 0, "rdb");
-        let sent = send_from_file(&core, transfer, &mut producer, &path).await;
+        let sent = send_from_file(&core, scope, &mut producer, &path).await;
         // The file may not exist.
         let _ = executor::remove(&path).await;
         sent
     };
     let core = &mut *core.borrow_mut();
-    end_full_sync(core, transfer, producer, outcome);
+    if let Producer::Core(snapshot) = producer {
+        storage::end_snapshot(core, snapshot);
+    }
+    core.replication.full_sync.is_busy = false;
+    let receivers = core.replication.receivers_of(&core.env, scope);
+    match outcome {
+        Ok(()) => receivers.into_iter().for_each(|index| snapshot_sent(core, scope, to_sockets, index)),
+        Err(SendError::Unwanted) => {
+            probe::mark(Mark::FullSyncIsAbandoned);
+            notice!("Diskless rdb transfer, last replica dropped, killing fork child.")
+        }
+        Err(broken) => {
+            if let SendError::Io(error) = broken {
+                warning!("SYNC failed. The snapshot could not be written or read: {error}");
+            }
+            for index in receivers {
+                core.replication.advance_full_sync(&core.env, scope, index, |_| ReplicaState::Dropped);
+                core.clients.close(index);
+            }
+        }
+    }
     // Serve replicas that arrived meanwhile.
     begin_due_full_sync(core, false);
 }
 
 async fn send_from_keys(
     core: &RefCell<Core>,
-    transfer: Transfer,
+    scope: Scope,
     producer: &mut Producer,
 ) -> Result<(), SendError> {
-    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), transfer, &bytes.into());
+    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), scope, &bytes.into());
     let mark = random_id().bytes();
     send(Framing::Marker(mark).header());
     loop {
-        wait_for_room(core, transfer).await?;
+        wait_for_room(core, scope).await?;
         let (bytes, is_done) = producer.pull(core).await?;
         send(bytes);
         if is_done {
@@ -421,11 +397,11 @@ async fn send_from_keys(
 
 async fn send_from_file(
     core: &RefCell<Core>,
-    transfer: Transfer,
+    scope: Scope,
     producer: &mut Producer,
     path: &Path,
 ) -> Result<(), SendError> {
-    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), transfer, &bytes.into());
+    let send = |bytes: Vec<u8>| send_snapshot_bytes(&mut core.borrow_mut(), scope, &bytes.into());
     let mut file = File::create(path)?;
     loop {
         let (bytes, is_done) = producer.pull(core).await?;
@@ -439,7 +415,7 @@ async fn send_from_file(
     let mut file = File::open(path)?;
     send(Framing::Length(length).header());
     while file.position() < length {
-        wait_for_room(core, transfer).await?;
+        wait_for_room(core, scope).await?;
         let bytes = file.read(probe::limit(READ_BYTES, 512)).await?;
         if bytes.is_empty() {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());

@@ -17,9 +17,10 @@ use crate::replication::process::{Address, Source};
 use crate::storage::Loading;
 
 /// The state of the link.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub enum Link {
     /// Disconnected; the next attempt follows.
+    #[default]
     Down,
     /// Connecting.
     Connecting,
@@ -57,7 +58,7 @@ impl Link {
 }
 
 /// What INFO and ROLE tell of the master of a core or of the process.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct MasterReport {
     pub host: String,
     pub port: u16,
@@ -75,15 +76,7 @@ pub struct MasterReport {
 impl MasterReport {
     /// A master to which there has been no link yet.
     pub fn new((host, port): (String, u16)) -> MasterReport {
-        MasterReport {
-            host,
-            port,
-            link: Link::Down,
-            heard_ms: 0,
-            down_since_ms: 0,
-            stopped: None,
-            unapplied: 0,
-        }
+        MasterReport { host, port, ..MasterReport::default() }
     }
 
     /// When its stream was last read; 0 if never.
@@ -114,16 +107,7 @@ impl MasterReport {
 impl Source {
     /// A master to which there has been no link yet.
     pub fn new(address: Address) -> Source {
-        let master = MasterReport::new(address);
-        Source {
-            id: random_u64(),
-            master,
-            socket: None,
-            is_applying: false,
-            replaces_own_keys: false,
-            delays: 0,
-            delayed_at: None,
-        }
+        Source { id: random_u64(), master: MasterReport::new(address), ..Source::default() }
     }
 
     /// Whether the kernel has bytes of the master that are still to be read.

@@ -84,6 +84,7 @@ pub fn first_replica_core(cluster: &Cluster) -> Option<&Node> {
 }
 
 /// The master that the process follows.
+#[derive(Default)]
 pub struct Source {
     /// Tells this master from earlier ones, whose tasks may still run.
     pub id: u64,
