@@ -11,7 +11,7 @@ use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotSet, slots_of, without};
 use crate::stalls::NEWS_MS;
 use crate::state::Cluster;
-use crate::wire::Header;
+use crate::wire::{Header, HeartbeatKind};
 
 /// A slot of which some nodes may not know yet that it is here.
 #[derive(Debug, Clone, Copy)]
@@ -106,6 +106,25 @@ impl Cluster {
         }
     }
 
+    /// The time before which all nodes know of the imports, if they were all `heard` since. A packet does not prove that, because
+    /// it may be late, or its sender may not hear this node. So this pings those that have not answered since.
+    fn confirm_contact(&mut self, heard: u64) -> u64 {
+        let due =
+            self.slots.recent_imports.values().map(|import| import.since).filter(|since| *since < heard);
+        let Some(latest) = due.max() else { return heard };
+        let mut confirmed = heard;
+        for index in self.others() {
+            let node = &self.nodes[index];
+            if !node.sibling && !node.is_failed() && !node.in_handshake() && node.reached_at <= latest {
+                confirmed = confirmed.min(node.reached_at);
+                if node.ping_sent == 0 {
+                    self.send_heartbeat(index, HeartbeatKind::Ping, self.clock);
+                }
+            }
+        }
+        confirmed
+    }
+
     /// Removes the entries of `recent_imports` that all nodes know about by now. After that, a claim with a greater
     /// epoch is accepted as usual.
     pub(crate) fn expire_recent_imports(&mut self) {
@@ -123,7 +142,7 @@ impl Cluster {
                 probe::mark(Mark::ImportOutbidsUnheardSource);
                 self.broadcast_pong(self.clock);
             }
-            let before = self.slots.recent_imports.len();
+            let (before, heard) = (self.slots.recent_imports.len(), self.confirm_contact(heard));
             // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
             let mut to_ask = Vec::new();
             self.slots.recent_imports.retain(|_, Import { from: giver, since, .. }| {

@@ -130,6 +130,8 @@ pub struct Node {
     pub ping_sent: u64,
     /// When the last pong was received.
     pub pong_received: u64,
+    /// When the last ping was sent that it has answered. It knows what this node has claimed until then.
+    pub(crate) reached_at: u64,
     /// The link this node opened to it.
     pub link: Option<LinkId>,
     /// Slots it owns.
@@ -238,6 +240,7 @@ impl Node {
             created: now,
             ping_sent: 0,
             pong_received: 0,
+            reached_at: 0,
             data_received: 0,
             fail_time: 0,
             vote: None,

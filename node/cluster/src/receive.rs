@@ -292,6 +292,7 @@ impl Cluster {
         node.pong_received = now;
         node.is_behind_guard = false;
         let ping_sent = std::mem::take(&mut node.ping_sent);
+        node.reached_at = node.reached_at.max(ping_sent);
         self.pong_on_own_link(sender, now);
         if self.myself().master == Some(sender) && ping_sent != 0 {
             self.set_goal(sender, ping_sent);

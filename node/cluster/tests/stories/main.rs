@@ -22,3 +22,4 @@ mod orders;
 mod returning_target;
 mod second_masters;
 mod siblings;
+mod unaware_replicas;
