@@ -366,6 +366,21 @@ fn asking_covers_a_transaction_beyond_a_slow_script() {
 }
 
 #[test]
+fn many_awaited_keys_do_not_make_writes_to_others_hold_their_cores() {
+    let (_server, port) = process();
+    let (mut reader, mut client) = (Client::connect(port), Client::connect(port));
+    let streams = Vec::from_iter((0..20_000).map(|number| format!("stream:{number}")));
+    let words = ["XREAD", "BLOCK", "0", "STREAMS"].into_iter().chain(streams.iter().map(String::as_str));
+    reader.send(&kit::encode(&Vec::from_iter(words.chain(streams.iter().map(|_| "$")))));
+    wait_until("it is blocked", || client.info("blocked_clients") == "1");
+    let held = client.info("ringmaster_ingress_requests_held");
+    (0..100).for_each(|number| {
+        assert_eq!(client.line(&format!("MSET {{a}}{number} 1 {{b}}{number} 1")), Value::ok())
+    });
+    assert_eq!(client.info("ringmaster_ingress_requests_held"), held);
+}
+
+#[test]
 fn a_blocked_reader_does_not_make_writes_to_other_keys_of_its_slots_hold_their_cores() {
     let (_server, port) = process();
     let (mut reader, mut client) = (Client::connect(port), Client::connect(port));

@@ -16,10 +16,10 @@ use store::types::Stream;
 use store::{EntryRef, Type};
 
 use crate::blocking::WaitClaim;
-use crate::blocking::awaited::{self, Awaited};
 use crate::blocking::queues::{Queues, Want};
 use crate::client::exec_context::ExecContext;
 use crate::coordinator::{CoreSet, Cores, distinct};
+use crate::mesh::awaited::{self, AwaitedChanges, Reason};
 use crate::mesh::frame::Words;
 use crate::process::session::SessionId;
 use crate::route::serving_core;
@@ -82,7 +82,7 @@ pub struct BlockedClients {
     claimers: BTreeSet<SessionId>,
     /// The number of waits that have keys in each slot.
     slots: BTreeMap<Slot, usize>,
-    awaited: Awaited,
+    awaited: AwaitedChanges,
     /// Cross-core waits that a pause, a migration or a script kept from running again, with their order.
     postponed: BTreeMap<SessionId, usize>,
     /// The time of the last serial number.
@@ -409,13 +409,13 @@ impl BlockedClients {
     }
 
     fn count(&mut self, wait: &Blocked, change: isize) {
-        wait.slots().for_each(|slot| _ = awaited::count(&mut self.slots, slot, change));
+        wait.slots().for_each(|slot| awaited::count(&mut self.slots, slot, change));
         // A pop can need a coordinator too, but these are too common.
         let is_searched_pop = wait.claim.is_some() && !wait.is_xreadgroup();
         if wait.is_cross_core() && !is_searched_pop {
-            self.awaited.direct.count(&wait.keys, change);
+            self.awaited.note(Reason::CrossCore, &wait.keys, change);
         } else if wait.command.cross_core == CrossCore::Lend(Lend::Move) {
-            self.awaited.sources.count(&wait.keys, change);
+            self.awaited.note(Reason::Move, &wait.keys, change);
         }
     }
 
@@ -470,8 +470,8 @@ impl BlockedClients {
     }
 
     #[inline]
-    pub fn awaited(&self) -> &Awaited {
-        &self.awaited
+    pub fn awaited_changes(&mut self) -> &mut AwaitedChanges {
+        &mut self.awaited
     }
 
     /// Takes the client of [`BlockedClients::next_due`].

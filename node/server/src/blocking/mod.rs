@@ -9,14 +9,12 @@
 //! such commands, and runs them again as cross-core transactions.
 //!
 //! - `clients`, `queues`: the blocked commands, and their order at each key.
-//! - `awaited`: the keys that queued requests must not write.
 //! - `claims`: how pops and XREADGROUP on several cores are served without such a transaction.
 //! - `serve`: blocks a command, and runs it again.
 //! - `unblock`: ends a wait and sends its reply.
 //! - `moving`: what happens to a wait when its slot moves.
 //! - `restore_offload`: a RESTORE that waits until a helper thread has decoded its value.
 
-mod awaited;
 mod claims;
 mod clients;
 pub mod info;

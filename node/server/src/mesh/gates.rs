@@ -12,13 +12,12 @@
 //!   messages still pass: they use no key, and their sender cannot wait.
 
 use std::collections::VecDeque;
-use std::hash::BuildHasher;
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use base::{SLOT_COUNT, Slot};
+use base::Slot;
 use cluster::SlotSet;
 use commands::Args;
 use commands::table::WRITE;
@@ -26,6 +25,7 @@ use replication::Ticket;
 use runtime::{allocator, clock};
 use smallvec::SmallVec;
 
+use crate::mesh::awaited::{AwaitedChanges, AwaitedKeys};
 use crate::mesh::frame::{Header, Words, each_frame};
 use crate::mesh::joint_answer::JointAnswer;
 use crate::process::session::SessionId;
@@ -52,7 +52,7 @@ pub struct Promise {
     /// The digest of its function libraries.
     pub libraries: u32,
     /// It changes whenever the slots change while the gate is open.
-    pub version: [usize; 3],
+    pub version: [usize; 2],
 }
 
 /// Why pieces were not queued.
@@ -144,20 +144,12 @@ impl Pieces {
     }
 }
 
-/// The bits that stand for `key` in a Bloom filter, which has the size of a set of slots. Its own slot would not do, because the
-/// keys of a core share so few.
-pub fn filter_bits(key: &[u8]) -> impl Iterator<Item = Slot> + use<> {
-    let hash = foldhash::quality::FixedState::default().hash_one(key);
-    (0..3).filter_map(move |part| Slot::new((hash >> (16 * part)) as u16 % SLOT_COUNT as u16))
-}
-
 /// What a gate shows, and what has passed it.
 #[derive(Default)]
 struct Entry {
     promise: Promise,
     slots: SlotSet,
-    /// The keys of `blocking::awaited`. Later pieces would run before the coordinator that serves their clients.
-    awaited: SlotSet,
+    awaited: AwaitedKeys,
     /// The slot of a script that is running, and may be suspended before a transaction could run there.
     reserved: Option<Slot>,
     is_held: bool,
@@ -174,12 +166,12 @@ impl Entry {
     }
 
     fn admits(&self, piece: &Piece) -> bool {
-        let is_awaited = |key: &[u8]| filter_bits(key).all(|bit| self.awaited.contains(bit));
         let writes_awaited = |(header, words): (Header, Words<'_>)| {
             let (command, mut found) = (header.command(), false);
             // It could wake a client, or take what has just woken it.
             if command.has(WRITE) || command.is_script() {
-                let _ = command.each_key(&Args::new(&words), &mut |at| found |= is_awaited(words[at]));
+                let _ =
+                    command.each_key(&Args::new(&words), &mut |at| found |= self.awaited.contains(words[at]));
             }
             found
         };
@@ -418,10 +410,9 @@ impl Gates {
         self.all[usize::from(self.own)].finished.store(self.begun, SeqCst);
     }
 
-    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots, and the awaited keys.
-    /// Returns whether that is a change.
+    /// Makes the own gate show this, unless it is closed. `slots` gives all its slots. Returns whether that is a change.
     #[inline]
-    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> (SlotSet, SlotSet)) -> bool {
+    pub fn show(&mut self, promise: Promise, slots: impl FnOnce() -> SlotSet) -> bool {
         let is_open = promise.admits != Admits::Messages && !self.is_closed;
         let promise = if is_open { promise } else { Promise::default() };
         if mem::replace(&mut self.shown, promise) == promise {
@@ -430,9 +421,19 @@ impl Gates {
         let (slots, mut entry) = (is_open.then(slots), self.lock(self.own));
         entry.promise = promise;
         if let Some(slots) = slots {
-            (entry.slots, entry.awaited) = slots;
+            entry.slots = slots;
         }
         true
+    }
+
+    /// Brings the awaited keys at the own gate up to date. Returns whether it has any now, and they have changed.
+    #[inline]
+    pub fn show_awaited(&self, changes: &mut AwaitedChanges) -> bool {
+        !changes.is_empty() && {
+            let awaited = &mut self.lock(self.own).awaited;
+            awaited.apply(mem::take(changes));
+            !awaited.is_empty()
+        }
     }
 
     /// Lets the own gate open again. Nothing that closed it may be under way.
@@ -483,7 +484,7 @@ mod tests {
 
     fn show(gates: &mut Gates, admits: Admits) {
         let slots = Slot::new(gates.own).into_iter().collect();
-        gates.show(Promise { admits, has_aof: true, ..Promise::default() }, || (slots, SlotSet::default()));
+        gates.show(Promise { admits, has_aof: true, ..Promise::default() }, || slots);
     }
 
     fn open_gates(cores: usize) -> Vec<Gates> {

@@ -6,6 +6,7 @@
 //!
 //! An iteration visits only the siblings that have sent something or get something, so it costs the same with any number.
 //!
+//! - `awaited`: the keys that requests must not write if they pass the gates.
 //! - `frame`: the format of forwarded commands and of their replies.
 //! - `gates`: the queues that give transactions and pipelines one order on all cores.
 //! - `joint_answer`: one message for the answers of all pieces of a request.
@@ -15,6 +16,7 @@
 //! - `sized_message`: keeps the memory count of each core right.
 //! - `waker`: wakes up a core that sleeps.
 
+pub mod awaited;
 pub mod frame;
 pub mod gates;
 pub mod joint_answer;

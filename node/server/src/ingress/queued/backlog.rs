@@ -1,7 +1,7 @@
 //! The commands of pipelines that the gates have not admitted.
 //!
-//! Each pipeline tries again by itself. If it is refused again, its first command goes ahead as a message, and the rest
-//! waits for that reply.
+//! Each pipeline tries again by itself, with fewer commands after each refusal. If even its first is refused, that goes ahead
+//! as a message. The rest waits for the reply.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,8 +16,8 @@ use crate::mesh::frame;
 use crate::mesh::gates::Piece;
 use crate::process::session::SessionId;
 
-/// How many waiting commands of a client are tried after a refusal. While a gate stays closed, each is tried that often.
-const RETRY_COMMANDS: usize = 32;
+/// A batch has at most this many times the commands of the one before, so that refusals cost no more than the commands do.
+const GROWTH: usize = 16;
 
 struct Command {
     core: u16,
@@ -26,11 +26,11 @@ struct Command {
 }
 
 /// The commands of one client.
-#[derive(Default)]
 struct Backlog {
     /// The position of the reply that they wait for.
     awaited: Option<u32>,
-    was_refused: bool,
+    /// The number of commands to try next.
+    window: usize,
     commands: VecDeque<Command>,
 }
 
@@ -83,7 +83,10 @@ impl Backlogs {
         for (session, mut commands) in pipelines {
             let some_seq = commands[0].reply_seq;
             commands.sort_by_key(|command| command.reply_seq.wrapping_sub(some_seq) as i32);
-            self.all.insert(session, Backlog { commands: commands.into(), ..Backlog::default() });
+            self.all.insert(
+                session,
+                Backlog { awaited: None, window: commands.len(), commands: commands.into() },
+            );
             self.due.insert(session);
         }
     }
@@ -113,24 +116,29 @@ fn is_settled_before(core: &mut Core, session: SessionId, reply_seq: u32) -> boo
 }
 
 fn advance(core: &mut Core, session: SessionId, backlog: &mut Backlog) {
-    let Backlog { awaited, was_refused, commands } = backlog;
-    let count = commands.len().min(if *was_refused { RETRY_COMMANDS } else { usize::MAX });
-    let (mut batch, mut writers) = (Batch::default(), Vec::with_capacity(count));
-    for command in commands.range(..count) {
-        let (header, words) = frame::read_request(&mut &command.frame[..]);
-        writers.push(batch.add(command.core, header, &Args::new(&words), writers.last().copied().flatten()));
-    }
-    *was_refused = !batch.queue(core);
-    let count = if *was_refused { 1 } else { count };
+    let Backlog { awaited, window, commands } = backlog;
+    let mut count = commands.len().min(*window);
+    let (is_refused, writer) = loop {
+        let mut batch = Batch::default();
+        let writer = commands.range(..count).fold(None, |writer, command| {
+            let (header, words) = frame::read_request(&mut &command.frame[..]);
+            batch.add(command.core, header, &Args::new(&words), writer)
+        });
+        match batch.queue(core) {
+            false if count > 1 => count /= 2,
+            is_queued => break (!is_queued, writer),
+        }
+    };
+    *window = if is_refused { 1 } else { count * GROWTH };
     let last = commands.drain(..count).next_back().expect("a backlog is not empty");
     *awaited = Some(last.reply_seq);
     if let Some(client) = core.clients.of_mut(session) {
-        if *was_refused && commands.is_empty() {
+        if is_refused && commands.is_empty() {
             client.set_ahead(Ahead::Unordered);
         }
-        writers[count - 1].inspect(|writer| client.note_writer(*writer));
+        writer.inspect(|writer| client.note_writer(*writer));
     }
-    if *was_refused {
+    if is_refused {
         probe::mark(Mark::GateRefusesPipeline);
         match core.mesh.requests(last.core) {
             Some(requests) => requests.extend(last.frame),

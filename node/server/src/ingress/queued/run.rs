@@ -60,19 +60,19 @@ impl Core {
         let admits = admits(self);
         let Core { env, mesh, cluster, blocked, migration, scripting, .. } = self;
         mesh.gates_mut().show_unserved(blocked.has_written_keys());
+        let has_new_keys = mesh.gates().show_awaited(blocked.awaited_changes());
         if admits == Admits::Messages {
             return mesh.gates_mut().show(Promise::default(), Default::default);
         }
-        let ((busy, busy_count), awaited) = (migration.busy_slots(), blocked.awaited());
+        let (busy, busy_count) = migration.busy_slots();
         // A core closes its gate before it loses a slot or begins to move one, so the same numbers mean the same slots.
-        let version =
-            [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0, awaited.version()];
+        let version = [cluster.shard_slots().len(), busy_count + cluster.open_slots().size_hint().0];
         let (has_aof, libraries) = (env.config().persistence.appendonly, scripting.libraries_digest());
         mesh.gates_mut().show(Promise { admits, has_aof, libraries, version }, || {
             let mut slots = cluster.shard_slots().clone();
             busy.chain(cluster.open_slots()).for_each(|slot| _ = slots.remove(slot));
-            (slots, awaited.keys())
-        })
+            slots
+        }) || has_new_keys
     }
 
     /// Whether this core could promise any transaction on `slot`.

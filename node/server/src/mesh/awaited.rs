@@ -1,0 +1,68 @@
+//! The keys that queued requests must not write, because only a coordinator can serve the clients that this wakes. Later
+//! pieces would run before that coordinator.
+
+use std::collections::BTreeMap;
+use std::hash::BuildHasher;
+
+use bytes::Bytes;
+
+/// Why a client waits for a key.
+#[derive(Clone, Copy)]
+pub enum Reason {
+    /// It is a key of a cross-core wait.
+    CrossCore,
+    /// It is the source of a move within one slot, which may fill such a key.
+    Move,
+}
+
+fn hash(key: &[u8]) -> u64 {
+    foldhash::quality::FixedState::default().hash_one(key)
+}
+
+/// Changes the count of `key`. Only keys with a count are listed.
+pub fn count<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, change: isize) {
+    let count = counts.entry(key).or_default();
+    *count = count.saturating_add_signed(change);
+    if *count == 0 {
+        counts.remove(&key);
+    }
+}
+
+/// The waits that have begun and ended on a core since it has last told its gate.
+#[derive(Default)]
+pub struct AwaitedChanges(Vec<(Reason, u64, isize)>);
+
+impl AwaitedChanges {
+    /// Adds or removes one wait for each of `keys`.
+    pub fn note(&mut self, reason: Reason, keys: &[Bytes], change: isize) {
+        self.0.extend(keys.iter().map(|key| (reason, hash(key), change)));
+    }
+
+    #[inline]
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// For each [`Reason`], the number of waits by the hash of their key.
+#[derive(Default)]
+pub(super) struct AwaitedKeys([BTreeMap<u64, usize>; 2]);
+
+impl AwaitedKeys {
+    pub(super) fn apply(&mut self, changes: AwaitedChanges) {
+        changes
+            .0
+            .into_iter()
+            .for_each(|(reason, key, change)| count(&mut self.0[reason as usize], key, change));
+    }
+
+    /// Whether any write can pass.
+    pub(super) fn is_empty(&self) -> bool {
+        self.0[Reason::CrossCore as usize].is_empty()
+    }
+
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        let key = hash(key);
+        self.0.iter().any(|counts| counts.contains_key(&key))
+    }
+}
