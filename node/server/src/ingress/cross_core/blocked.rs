@@ -32,8 +32,8 @@ use crate::process::session::SessionId;
 use crate::pubsub::monitor::notify_monitors;
 use crate::telemetry::Way;
 
-/// A pop with more keys takes the lock, which asks all cores at once: each step of a search copies all its keys.
-const SEARCHED_KEYS_MAX: usize = 16;
+/// A pop with more keys holds its cores, and asks them all at once: each step of a search copies all its keys.
+const SEARCHED_KEYS_MAX: usize = 64;
 
 /// Whether a command waits to take something from the first of its keys that exists.
 pub(in crate::ingress) fn is_pop(command: CommandRef) -> bool {
