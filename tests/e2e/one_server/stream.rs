@@ -1,6 +1,8 @@
 //! The commands that the ingress sends to its replicas.
 
-use std::io::{BufRead, Read};
+use std::io::{BufRead, Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
 
 use super::*;
 
@@ -117,4 +119,18 @@ fn a_slot_that_moves_between_cores_is_no_change() {
         expect(client, "INCR a", ":3");
         assert_eq!(stream.take(client), "select 0;set a 1;incr a;incr a");
     }
+}
+
+#[test]
+fn a_core_takes_no_more_writes_while_many_wait_for_the_share_of_a_slow_one() {
+    let server = Server::start(2, &[]);
+    let (_stream, mut slow) = (Stream::open(&server), server.client_on(1));
+    assert_eq!(slow.call(&["MSET", "{b}1", &"x".repeat(10_000), "{b}2", &"y".repeat(10_000)]), Value::ok());
+    let mut writer = TcpStream::connect(("127.0.0.1", server.process.port + 1)).unwrap();
+    // Far longer than the test lasts.
+    send(&mut slow, &format!("MULTI;SET b 1;{}SET a 1;EXEC", "LCS {b}1 {b}2 LEN;".repeat(2000)));
+    writer.write_all(b"CLIENT REPLY OFF\r\n").unwrap();
+    writer.set_write_timeout(Some(Duration::from_secs(1))).unwrap();
+    let write = kit::encode(&["SET", "a", &"x".repeat(1 << 20)]);
+    assert!((0..512).any(|_| writer.write_all(&write).is_err()));
 }

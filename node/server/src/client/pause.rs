@@ -58,7 +58,7 @@ pub enum PauseReason {
 pub enum Throttle {
     /// A sibling that must evict keys.
     Eviction,
-    /// Siblings that have not taken published messages.
+    /// Siblings that have not taken published messages, or logged their shares of transactions.
     Mesh,
 }
 

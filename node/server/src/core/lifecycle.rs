@@ -94,6 +94,7 @@ impl Core {
         if held.waits_for_shares()
             && held.is_empty()
             && !self.replication.awaits_logs()
+            && !self.pause.is_throttled()
             && !self.shared.shutdown.is_requested()
         {
             self.shared.journals.stop_waking(self.env.index());
@@ -124,7 +125,7 @@ impl Core {
         states.set(own, CoreState::HasReplicas, self.cluster.has_replicas());
     }
 
-    /// Continues eviction, and holds back writes while siblings are behind with their messages.
+    /// Continues eviction, and holds back writes while siblings are behind with their messages or their shares of the stream.
     #[inline]
     pub fn limit_memory(&mut self) {
         if self.eviction.is_due() {
@@ -133,7 +134,7 @@ impl Core {
             // Siblings must not evict for memory that is free again, or that is about to move to them.
             eviction::publish_change(self);
         }
-        let is_congested = self.mesh.is_congested();
+        let is_congested = self.mesh.is_congested() || self.shared.journals.is_congested(self.env.index());
         match self.pause.set_throttle(Throttle::Mesh, is_congested) {
             true if is_congested => probe::mark(Mark::WritesWaitForMesh),
             true => self.resume_paused(),

@@ -11,11 +11,11 @@
 
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Mutex, PoisonError};
 
 use aof::{Digest, StreamPoint};
-use base::{Slot, key_slot};
+use base::{Slot, key_slot, probe};
 use cluster::SlotSet;
 use replication::{Merge, Ticket, Tie};
 use resp::Segment;
@@ -29,6 +29,9 @@ use crate::propagation::apart::feed_apart;
 use crate::propagation::batch::{
     CHANGE, DatabaseSpan, EXEC, INDEX, MULTI, PROCESS_REPLICAS, PropagationBatch, Targets,
 };
+
+/// While more bytes of a core wait for the shares of others, it runs no further writes.
+const WAITING_MAX: usize = 8 << 20;
 
 /// Takes commands for the stream, and selects the database in which they begin.
 pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
@@ -87,6 +90,8 @@ fn feed_records(records: &[(u16, Record)], feed: Feed<'_>) {
 #[repr(align(128))]
 struct Progress {
     in_stream: AtomicU64,
+    /// The size of those that are not there yet.
+    waiting_bytes: AtomicUsize,
     /// The core holds replies for further ones, and must be woken.
     is_waiting: AtomicBool,
 }
@@ -102,6 +107,18 @@ impl Journals {
         Journals {
             merge: Mutex::new(Merge::new(cores)),
             progress: (0..cores).map(|_| Progress::default()).collect(),
+        }
+    }
+
+    /// Whether the writes of `core` must wait. Held replies do not stop a client that reads none. The core is then woken
+    /// when a record enters the stream.
+    #[inline]
+    pub fn is_congested(&self, core: u16) -> bool {
+        let progress = &self.progress[usize::from(core)];
+        let is_over = || progress.waiting_bytes.load(SeqCst) > probe::limit(WAITING_MAX, 1000);
+        is_over() && {
+            progress.is_waiting.store(true, SeqCst);
+            is_over()
         }
     }
 
@@ -297,6 +314,7 @@ impl Journal {
             for (other, record) in records {
                 digest.add(*other, record.is_change.into());
                 let progress = &all.progress[usize::from(*other)];
+                progress.waiting_bytes.fetch_sub(record.bytes.len(), SeqCst);
                 progress.in_stream.fetch_add(1, SeqCst);
                 if progress.is_waiting.swap(false, SeqCst) {
                     wake(*other);
@@ -307,6 +325,7 @@ impl Journal {
         let mut counted = 0;
         for (tie, record) in self.records.drain(..) {
             self.changes += u64::from(record.is_change);
+            all.progress[usize::from(core)].waiting_bytes.fetch_add(record.bytes.len(), SeqCst);
             let emit = |records: &mut [_]| counted += allocator::measure_allocation(|| emit(records)).1;
             allocator::uncounted(|| merge.push(core, tie, record, emit));
         }
