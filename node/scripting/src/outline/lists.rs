@@ -1,7 +1,7 @@
 //! Values whose places are known: the `...` of a function, and tables such as `{'sadd', KEYS[1]}`, in which scripts collect
 //! the arguments of a command.
 
-use super::Argument::{Element, Key, KeyOrUnknown, Keys, Literal, Pairs};
+use super::Argument::{Element, Integer, Key, KeyOrUnknown, Keys, Literal, Pairs};
 use super::tokens::Token::{Number, Symbol, Word};
 use super::tokens::tokens;
 use super::{Reader, Site, Table, UNKNOWN, UNKNOWNS, Value};
@@ -83,7 +83,7 @@ impl<'a> Reader<'_, 'a> {
             None if !elements.is_empty() && elements.iter().all(is_key) => {
                 Value::Table(Table::SomeKeys, site)
             }
-            None if is_followed => Value::Table(Table::List(self.add_list(elements)), site),
+            None if is_followed => self.list_table(elements, site),
             Some(&UNKNOWNS) if is_followed => self.growing_list(&elements, site),
             _ => UNKNOWN,
         })
@@ -96,7 +96,15 @@ impl<'a> Reader<'_, 'a> {
             Value::Plain(Key(Some(number))) => Value::Plain(KeyOrUnknown(number)),
             _ => UNKNOWN,
         });
-        Value::Table(Table::List(self.add_list(kept.chain([UNKNOWNS]).collect())), site)
+        self.list_table(kept.chain([UNKNOWNS]).collect(), site)
+    }
+
+    /// `unpack` can end at any nil, so all that follows an element which may be nil can be missing.
+    fn list_table(&mut self, mut elements: Vec<Value<'a>>, site: Site) -> Value<'a> {
+        let later =
+            elements.iter_mut().skip_while(|it| matches!(it, Value::Plain(Literal(_) | Integer(_)))).skip(1);
+        later.for_each(|element| *element = element.or_nil());
+        Value::Table(Table::List(self.add_list(elements)), site)
     }
 
     /// Reads each `local name = table.remove(ARGV, 1)` at the start of a script, as some of Redisson's have.

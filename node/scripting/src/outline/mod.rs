@@ -63,6 +63,9 @@ pub struct Outline<'a> {
 /// How deeply blocks, expressions and the calls of functions may be nested. Without optimization, a level takes 10 KiB of stack.
 const DEPTH_MAX: usize = 128;
 
+/// A longer string is unknown. A variable could bring it to any number of places, and each would compare or copy it.
+const TEXT_MAX: usize = 4096;
+
 /// How many times the length of a script may be read: it is read again after widening, and a function for each call.
 const READINGS_MAX: usize = 64;
 
@@ -140,7 +143,7 @@ const OPERATORS: [&str; 10] = ["+", "-", "*", "/", "%", "^", "<", "<=", ">", ">=
 #[derive(Default)]
 struct Reader<'t, 'a> {
     rest: &'t [Token<'a>],
-    /// The variables in scope, innermost last. Lua allows 200.
+    /// The variables in scope, innermost last.
     locals: Vec<(&'a str, Value<'a>)>,
     closures: Vec<functions::Closure<'t, 'a>>,
     /// The closures that are being read.
@@ -402,8 +405,8 @@ impl<'a> Reader<'_, 'a> {
             Number(digits) => {
                 digits.parse().ok().filter(|number| *number > 0).map_or(UNKNOWN, Value::Positive)
             }
-            Text(Some(text)) => Value::Plain(Argument::Literal(text)),
-            Text(None) | Word("true") => UNKNOWN,
+            Text(Some(text)) if text.len() <= TEXT_MAX => Value::Plain(Argument::Literal(text)),
+            Text(_) | Word("true") => UNKNOWN,
             Word("nil" | "false") => Value::Nil,
             Symbol("...") => self.local("...").map_or(UNKNOWNS, |(_, values)| values),
             _ => return self.suffixed().map(|(value, _)| value),
@@ -478,7 +481,7 @@ impl<'a> Reader<'_, 'a> {
             "type" | "tonumber" => Value::Inspect,
             "tostring" => Value::Tostring,
             "assert" => Value::Assert,
-            "cjson" | "math" | "string" => Value::Library,
+            "cjson" | "cmsgpack" | "math" | "string" => Value::Library,
             "table" => Value::TableLibrary,
             _ if NO_VALUES.contains(&name) => return None,
             _ => UNKNOWN,

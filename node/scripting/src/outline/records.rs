@@ -5,7 +5,7 @@ use super::{Argument, Reader, Role, Site, Table, UNKNOWN, Value};
 
 /// The usual functions of [`Value::Library`] that have one result.
 const ONE_RESULT: &str =
-    "encode decode abs ceil floor fmod max min pow random format len lower rep sub upper";
+    "encode decode pack abs ceil floor fmod max min pow random format len lower rep sub upper";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Record {

@@ -502,3 +502,12 @@ fn the_callbacks_of_xpcall_and_sort_belong_to_the_function_that_passes_them() {
         [true, false]
     );
 }
+
+#[test]
+fn the_reader_gives_up_on_very_many_variables() {
+    let nested = |depth| {
+        let function = format!("local function f() local {} ", ["a"; 150].join(","));
+        format!("{}redis.call('get', KEYS[1]) {}", function.repeat(depth), "end f() ".repeat(depth))
+    };
+    assert_eq!([2, 8].map(|depth| outline(&nested(depth))), [Some("get K".to_owned()), None]);
+}

@@ -41,7 +41,7 @@ pub(super) enum Value<'a> {
     Unpack,
     Tostring,
     Assert,
-    /// `cjson`, `math` or `string`.
+    /// `cjson`, `cmsgpack`, `math` or `string`.
     Library,
     Pcall,
     Xpcall,
@@ -68,6 +68,9 @@ pub(super) enum Table {
     /// It has the values with this index in [`Reader::lists`].
     List(usize),
 }
+
+/// Each use of a name searches the variables in scope. Lua allows 200 for each of the nested functions.
+const LOCALS_MAX: usize = 1000;
 
 const KEY: Value<'_> = Value::Plain(Key(None));
 pub(super) const UNKNOWN: Value<'_> = Value::Plain(Unknown);
@@ -210,8 +213,7 @@ impl<'a> Reader<'_, 'a> {
         // A variable that outlives a call must not become a key, because the next call declares other keys.
         let value = if self.outlives_call() && value == Value::Nil { UNKNOWN } else { value };
         let value = self.widened(name.as_ptr().addr(), value)?;
-        self.locals.push((name, value));
-        Some(())
+        (self.locals.len() < LOCALS_MAX).then(|| self.locals.push((name, value)))
     }
 
     pub(super) fn local(&self, name: &str) -> Option<(&'a str, Value<'a>)> {

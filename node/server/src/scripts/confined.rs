@@ -275,6 +275,8 @@ mod tests {
     #[test]
     fn a_call_decides_on_the_keys_in_argv_and_on_messages() {
         let mut core = Core::for_test();
+        let many_names =
+            |count| String::from_iter((0..count).map(|at| format!("redis.call('del', KEYS[1] .. '{at}') ")));
         for (body, name, expected) in [
             ("redis.call('publish', KEYS[1] .. ':news', 'text')", "", ScriptKeys::Declared),
             ("redis.call(ARGV[1], KEYS[1], 'text')", "Publish", ScriptKeys::Declared),
@@ -305,6 +307,20 @@ mod tests {
             ("redis.call('incr', ARGV[1])", "b", ScriptKeys::Named),
             ("redis.call('incr', 'b')", "b", ScriptKeys::Named),
             ("redis.call('keys', KEYS[1])", "", ScriptKeys::Unknown),
+            (
+                "local _, k = unpack({ARGV[2], KEYS[1], ARGV[3]}) redis.call('incr', k or 'b')",
+                "",
+                ScriptKeys::Unknown,
+            ),
+            (
+                "local _, k = unpack({ARGV[2], KEYS[1], ARGV[3]}) redis.call('incr', tostring(k))",
+                "",
+                ScriptKeys::Unknown,
+            ),
+            ("redis.call('set', KEYS[1], cmsgpack.pack(KEYS))", "", ScriptKeys::Confined),
+            (&format!("redis.call('incr', '{}')", "b".repeat(4097)), "", ScriptKeys::Unknown),
+            (&many_names(200), "", ScriptKeys::Named),
+            (&many_names(300), "", ScriptKeys::Unknown),
             ("ARGV[1] = 'b' redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
             ("table.insert(ARGV, 1, 'b') redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
         ] {

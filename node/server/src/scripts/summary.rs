@@ -1,6 +1,7 @@
 //! Which keys a script can use, by its text (`scripting::outline`) and the rows of the commands that it calls.
 
 use std::borrow::Cow;
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use commands::table::{self, Begin, CommandRef, CrossCore, Find, KeySpec, Keyword, Run, ServerCommand};
@@ -9,6 +10,9 @@ use smallvec::SmallVec;
 
 /// A longer joined name counts as unknown, so that a branch which does not run cannot cost much.
 const JOINED_MAX: usize = 4096;
+
+/// So does any name beyond this number, because each call computes them all.
+const NAMES_MAX: usize = 256;
 
 pub type Name<'a> = Cow<'a, [u8]>;
 type Names<'a> = SmallVec<[Name<'a>; 2]>;
@@ -172,7 +176,13 @@ impl Summary {
     }
 
     fn add(&mut self, call: &[Argument<'_>], is_discarded: bool, joined: &[Vec<Argument<'_>>]) {
-        let source_of = |argument: &Argument<'_>| Source::of(argument, joined);
+        let room =
+            Cell::new(NAMES_MAX.saturating_sub(self.keys.len() + self.patterns.len() + self.counted.len()));
+        let source_of = |argument: &Argument<'_>| match argument {
+            Argument::Key(_) | Argument::Keys => Source::of(argument, joined),
+            _ if room.replace(room.get().saturating_sub(1)) == 0 => Source::Unknown,
+            _ => Source::of(argument, joined),
+        };
         self.publishes |= !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name));
         let counted =
             |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, source_of), command));
