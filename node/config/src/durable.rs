@@ -8,7 +8,7 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 /// Opens the directory that has the name `path`.
@@ -46,6 +46,18 @@ pub fn remove(path: &Path) -> io::Result<()> {
 /// the same directory is written, synced and renamed. Blocks until fsync is done.
 pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
     let new = Replacement::write(path, content)?;
+    new.file().sync_all()?;
+    new.put()?.sync_all()
+}
+
+/// Replaces the file at `path` by a copy if it has further hard links, so that these do not get the changes that follow.
+pub fn unshare(path: &Path) -> io::Result<()> {
+    let path = fs::canonicalize(path)?;
+    if fs::metadata(&path)?.nlink() == 1 {
+        return Ok(());
+    }
+    let new = Replacement::write(&path, &[])?;
+    io::copy(&mut File::open(&path)?, &mut new.file())?;
     new.file().sync_all()?;
     new.put()?.sync_all()
 }

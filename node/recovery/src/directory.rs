@@ -164,7 +164,10 @@ impl Home {
                     && *path != files.dump
                     && (!is_alone || name.contains(&node))
             }
-            (name, Some("tmp")) => replaced.iter().any(|file| name.starts_with(&format!("{file}."))),
+            (name, Some("tmp")) => {
+                name.rsplitn(3, '.').nth(2).is_some_and(|file| part_kind(file, prefix).is_some())
+                    || replaced.iter().any(|file| name.starts_with(&format!("{file}.")))
+            }
             (name, _) => name == format!("{TEMPORARY}{prefix}.incr"),
         };
         let temporary = entries(folder).chain(entries(&aof_folder)).filter(is_temporary);

@@ -5,7 +5,7 @@
 //! removed, and slots that another process has sent. The next save deletes them.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use base::Slot;
@@ -91,6 +91,19 @@ impl Holding {
 
 /// The auxiliary field of an AOF base file that says which of several cores has written it.
 pub const BASE_CORE: &str = "aof-core";
+
+/// The annotation that says the same in a base file of commands. It is among the first three lines.
+pub const BASE_CORE_MARK: &str = "#CORE:";
+
+/// The core that either names.
+pub(crate) fn core_of_base(path: &Path) -> Option<u16> {
+    let marked = || {
+        let lines = BufReader::new(File::open(path).ok()?.take(100)).lines().map_while(Result::ok);
+        let mut marks = lines.take_while(|line| line.starts_with('#'));
+        marks.find_map(|line| line.strip_prefix(BASE_CORE_MARK).map(str::to_owned))
+    };
+    read_field(path, BASE_CORE).or_else(marked)?.parse().ok()
+}
 
 /// An auxiliary field at the beginning of an RDB file.
 pub fn read_field(path: &Path, field: &str) -> Option<String> {

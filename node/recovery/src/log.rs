@@ -9,7 +9,7 @@ use aof::{Anchor, End, History, Item, Manifest, Mark, Place, Relation};
 use base::probe;
 use config::{Config, MismatchedFiles, reason};
 
-use crate::dumps::{BASE_CORE, read_field};
+use crate::dumps::core_of_base;
 use crate::refusal::{self, Refusal};
 use crate::{Home, Role, name_of};
 
@@ -207,7 +207,7 @@ impl Log {
                     return Err(refusal::damaged_base(&path, &end));
                 }
             }
-            self.base_core = read_field(&path, BASE_CORE).and_then(|core| core.parse().ok());
+            self.base_core = core_of_base(&path);
             (self.base, self.is_rewritten) = (Some(path), base.seq > 1);
         }
         if let Some(name) = forgotten_base(&manifest, &folder, &config.persistence.appendfilename) {

@@ -40,6 +40,7 @@ impl NewRun {
     /// # Errors
     /// Those of the file.
     pub fn begin(&self) -> io::Result<()> {
+        config::durable::unshare(&self.path)?;
         let (mut line, mut file) = (Vec::new(), File::options().append(true).open(&self.path)?);
         self.anchor.write(&mut line);
         file.write_all(&line).and_then(|()| file.sync_all())

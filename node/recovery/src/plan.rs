@@ -155,6 +155,11 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     if homes.len() > 1 && needs_save && config.ringmaster.load_mismatched_files != MismatchedFiles::AsIs {
         plan.check_save(directory, &dumps)?;
     }
+    if let ([home], [Some(dump)], true) = (&homes[..], &dumps[..], needs_save) {
+        let is_missing = |stamp: &u64| ![0, dump.stamp].contains(stamp) && !home.moved.contains(stamp);
+        let warning = format!("{} has the keys of only one of several cores", home.files.dump.display());
+        plan.add(0, dump.commit.iter().any(is_missing), Step::Warn(warning));
+    }
     // An AOF that goes back further than after a crash no longer has all data of its snapshot.
     let is_repair = (!is_strict || homes.iter().any(|home| home.log.is_corrupt()))
         && plan.cuts.iter().any(|cut| !cut.files.is_empty());

@@ -31,6 +31,7 @@ const TABLE: &str = "
     saved=1       | dump=1        | dump=0         | Dump, Warn Dump
     saved=1       |               |                | Nothing, Nothing
     # One core
+                  | dump=1                         | Warn Dump
     aof           | run=1 set torn                 | cut=2 Aof
     aof strict    | run=1 set torn                 | ! set aof-load-truncated to yes
     aof           | run=1 torn set                 | ! is not the last file
@@ -40,7 +41,7 @@ const TABLE: &str = "
     aof           | run=1 torn dump=1 replaceable  | cut=1 Aof
     aof corrupt   | run=1 bad dump=1 replaceable   | kept cut=1 Aof
     aof           | base unlisted                  | SetPartsAside Aof
-    aof           | parts dump=1                   | KeepDump SetPartsAside Dump
+    aof           | parts dump=1                   | Warn KeepDump SetPartsAside Dump
                   | run=1                          | Warn KeepAof Nothing
     # Logs that end at different points, also during a rewrite
     aof           | run=1 tx set             | run=1 tx   | Aof, Aof

@@ -274,3 +274,30 @@ fn the_copies_of_several_cores_load_only_together() {
         wait_until("it has both keys", || Client::connect(port).line("EXISTS a b").to_string() == ":2");
     }
 }
+
+#[test]
+fn the_copy_has_the_keys_that_migrate_has_moved_between_cores() {
+    let (mut master, ingress) = standalone("");
+    assert_eq!(ask(ingress, "SAVE"), "OK");
+    master.kill();
+    master.restart(&[]).unwrap();
+    let (mut replica, follower) = with_cores(2, "--appendonly yes");
+    expect(&mut Client::connect(follower), "MSET {b}1 1 {b}2 2", "+OK");
+    let [source, target] = [0, 1].map(|core| replica.port + core);
+    assert_eq!(ask(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {}", ask(source, "CLUSTER MYID"))), "OK");
+    assert_eq!(ask(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {}", ask(target, "CLUSTER MYID"))), "OK");
+    assert_eq!(ask(source, &format!("MIGRATE 127.0.0.1 {target} {{b}}1 0 60000")), "OK");
+    assert!(replica.end());
+    replica.restart(&["--replicaof", "127.0.0.1", &ingress.to_string()]).unwrap();
+    wait_until("it has synchronized", || replica.log().contains("Finished with success"));
+
+    let (mut reader, port) = with_cores(2, "");
+    reader.kill();
+    for (from, to) in directories(&replica).into_iter().zip(directories(&reader)) {
+        let copy = kept(&from).remove(0);
+        fs::rename(&copy, to.join(copy.file_stem().unwrap())).unwrap();
+    }
+    reader.restart(&["--appendonly", "yes"]).unwrap();
+    wait_until("it serves", || Client::connect(port).line("EXISTS a").to_string() == ":0");
+    expect(&mut Client::connect(port), "EXISTS {b}1 {b}2", ":2");
+}

@@ -113,6 +113,41 @@ fn base_files_without_logs_are_loaded_after_a_kill_but_only_by_their_cores() {
 }
 
 #[test]
+fn a_base_file_of_commands_is_loaded_only_by_its_core() {
+    let mut pair = Pair::start(&["--appendonly", "yes", "--aof-use-rdb-preamble", "no"]);
+    pair.ask("MSET a 1 b 1");
+    pair.ask("BGREWRITEAOF");
+    wait_until("it is rewritten", || (0..2).all(|core| pair.core(core).info("aof_rewrites") == "1"));
+    assert!(pair.process.end());
+    let [first, second] = [0, 1].map(|core| pair.path(core, "appendonlydir/appendonly.aof.2.base.aof"));
+    assert!(fs::read(&second).unwrap().starts_with(b"#SUM\r\n#CORE:1\r\n"));
+    fs::copy(first, second).unwrap();
+    assert_names(&pair.refusal(&[]), &["the base file of another core"]);
+}
+
+#[test]
+fn a_start_that_cuts_the_aofs_leaves_other_links_to_them_as_they_are() {
+    let repair = ["--aof-load-corrupt-tail-max-size", "100000"];
+    for (tail, options) in [("*3\r\n$3", &[][..]), ("garbage\r\n", &repair)] {
+        let mut pair = Pair::start(&AOF);
+        assert_eq!(pair.ask("MSET a 1 b 1"), "+OK");
+        pair.process.kill();
+        let logs = [0, 1].map(|core| pair.path(core, FIRST_LOG));
+        fs::write(&logs[0], [&fs::read(&logs[0]).unwrap(), tail.as_bytes()].concat()).unwrap();
+        let copies = [0, 1].map(|core| pair.path(core, "copy"));
+        logs.iter().zip(&copies).for_each(|(log, copy)| fs::hard_link(log, copy).unwrap());
+        let contents = || copies.each_ref().map(|copy| fs::read(copy).unwrap());
+        let before = contents();
+        pair.restart(options);
+        assert_eq!(pair.ask("INCR b"), ":2");
+        pair.process.kill();
+        assert!(contents() == before, "{tail}");
+        pair.restart(&[]);
+        assert_eq!(pair.ask("MGET a b"), "*[1, 2]");
+    }
+}
+
+#[test]
 fn the_check_misses_the_first_core_but_no_snapshot_beside_an_aof() {
     for appendonly in ["yes", "no"] {
         let mut pair = Pair::start(&["--appendonly", appendonly]);

@@ -23,8 +23,11 @@ use crate::storage::{begin_snapshot, slots_where, temporary_path};
 /// # Errors
 /// A path, and the reason why it cannot be written.
 pub fn keep_copy(core: &mut Core, cores: &[u16]) -> Result<Vec<String>, String> {
-    let has_aofs =
-        !core.on_cores(cores, |core| core.aof.is_in_force() && !core.aof.has_error()).contains(&false);
+    // Without `nodes.conf`, an AOF does not tell that it has a part of a sibling's slot.
+    let is_split = |core: &Core| cores.len() > 1 && core.cluster.has_open_slots();
+    let has_aofs = !core
+        .on_cores(cores, |core| core.aof.is_in_force() && !core.aof.has_error() && !is_split(core))
+        .contains(&false);
     let linked = has_aofs.then(|| keep_all(core, cores, true).ok()).flatten();
     linked.map_or_else(|| keep_all(core, cores, false), Ok)
 }

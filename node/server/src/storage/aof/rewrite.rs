@@ -381,10 +381,11 @@ pub(super) fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
     let functions = core.scripting.library_codes().cloned().collect();
     // The snapshot may end early only if a FLUSHALL during the rewrite gets into an incremental file.
     let on_flush = if core.aof.state() == State::Off { OnFlush::Cancel } else { OnFlush::Truncate };
+    let writer = core.aof.links.is_some().then(|| core.env.index());
     match format {
         Format::Rdb => {
             let mut aux = vec![("aof-base", b"1".to_vec())];
-            aux.extend(core.aof.links.is_some().then(|| (BASE_CORE, core.env.index().to_string().into())));
+            aux.extend(writer.map(|core| (BASE_CORE, core.to_string().into())));
             begin_snapshot(core, SnapshotOptions { slots: None, aux, functions, on_flush })
         }
         Format::Commands => {
@@ -393,7 +394,7 @@ pub(super) fn begin_base(core: &mut Core, format: Format) -> SnapshotId {
             let indexes = core.data.indexes().commands();
             begin_snapshot_as(
                 core,
-                CommandFormat { functions, indexes, timestamp_s: noted_s },
+                CommandFormat { functions, indexes, timestamp_s: noted_s, core: writer },
                 None,
                 on_flush,
             )

@@ -34,6 +34,13 @@ pub fn cut(path: &Path, offset: u64) -> Result<(), String> {
     let failed = |e: io::Error| {
         format!("Error truncating the AOF file {} at offset {offset}: {}", path.display(), reason(&e))
     };
+    durable::unshare(path).map_err(|e| {
+        format!(
+            "{} must be cut off, but has another hard link and cannot be copied: {}",
+            path.display(),
+            reason(&e)
+        )
+    })?;
     let mut file = File::options().read(true).write(true).open(path).map_err(failed)?;
     let copied = File::create(&kept).and_then(|mut copy| {
         file.seek(SeekFrom::Start(offset))?;

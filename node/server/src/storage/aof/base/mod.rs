@@ -8,6 +8,7 @@ mod tests;
 use ::aof::{CHECKSUM_FOLLOWS, Checksum, write_timestamp};
 use bytes::Bytes;
 use rdb::{Format, Writer};
+use recovery::dumps::BASE_CORE_MARK;
 use store::serialize::rewrite::{CommandBuilder, Rewriter};
 use store::{DbIndex, EntryRef};
 
@@ -19,6 +20,8 @@ pub struct CommandFormat {
     pub indexes: Vec<::search::Command>,
     /// The time to write as an annotation, Unix time in seconds; `None` without `aof-timestamp-enabled`.
     pub timestamp_s: Option<u64>,
+    /// The core that writes it, if there are several.
+    pub core: Option<u16>,
 }
 
 impl Format for CommandFormat {
@@ -32,6 +35,7 @@ impl Format for CommandFormat {
             out.raw(&note);
         }
         out.raw(CHECKSUM_FOLLOWS);
+        self.core.into_iter().for_each(|core| out.raw(format!("{BASE_CORE_MARK}{core}\r\n").as_bytes()));
         for code in &self.functions {
             CommandBuilder::of("FUNCTION").text("LOAD").bytes(code).write(out);
         }

@@ -63,7 +63,7 @@ fn begin(core: &mut Core, as_commands: bool) -> SnapshotId {
     match as_commands {
         true => begin_snapshot_as(
             core,
-            CommandFormat { functions, indexes: Vec::new(), timestamp_s: None },
+            CommandFormat { functions, indexes: Vec::new(), timestamp_s: None, core: None },
             None,
             on_flush,
         ),
