@@ -132,6 +132,7 @@ impl Cluster {
             && self.may_defend_imports()
             && let Some(heard) = self.oldest_contact()
         {
+            let heard = self.confirm_contact(heard);
             // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
             // but that its successor is likely to have passed.
             let is_unheard = |import: &Import| import.since < heard && self.nodes[import.from].is_failed();
@@ -142,7 +143,7 @@ impl Cluster {
                 probe::mark(Mark::ImportOutbidsUnheardSource);
                 self.broadcast_pong(self.clock);
             }
-            let (before, heard) = (self.slots.recent_imports.len(), self.confirm_contact(heard));
+            let before = self.slots.recent_imports.len();
             // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
             let mut to_ask = Vec::new();
             self.slots.recent_imports.retain(|_, Import { from: giver, since, .. }| {
