@@ -168,6 +168,7 @@ fn what_only_looks_like_a_key_is_none() {
         "local a, key = KEYS[1] local b = 1, KEYS[1] redis.call('get', key)",
         "for key in ipairs(KEYS) do redis.call('get', key) end",
         "for _, key in ipairs(ARGV) do redis.call('get', key) end",
+        "local n = ARGV[9] and 2 or nil local _, k = unpack({n, KEYS[1], ARGV[9]}) redis.call('get', k or 'x')",
     ] {
         assert!(matches!(outline(code).as_deref(), Some("get ?" | "get x")), "{code}");
     }
@@ -327,6 +328,8 @@ fn the_reader_gives_up_where_it_could_be_wrong() {
         "loadstring(ARGV[1])()",
         "local call = redis.call function call() end",
         "local function f() f(function() end) end f()",
+        "local function a() local x = 1\0do end redis.call('get', 'x') local function b() local x = 1\0end end",
+        &format!("return {}1", "0".repeat(300)),
     ] {
         assert_eq!(outline(code), None, "{code}");
     }

@@ -15,16 +15,21 @@ pub(super) enum Token<'a> {
 
 const LONG_SYMBOLS: [&str; 6] = ["...", "..", "==", "~=", "<=", ">="];
 
-/// The tokens of `code`, without comments; `None` if it is not Lua.
+/// The longest name or number. Each is compared or parsed whenever its function is read.
+const WORD_MAX: usize = 256;
+
+/// The tokens of `code`, without comments; `None` if Lua may see others.
 pub(super) fn tokens(mut code: &[u8]) -> Option<Vec<Token<'_>>> {
     let mut tokens = Vec::new();
     while let Some(&first) = code.first() {
         let span =
             |from: usize, is_in: fn(&u8) -> bool| from + code[from..].iter().take_while(|b| is_in(b)).count();
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
-        let word = |len: usize| str::from_utf8(&code[..len]).ok();
+        let word = |len: usize| str::from_utf8(&code[..len]).ok().filter(|_| len <= WORD_MAX);
         let (token, len) = match first {
             b' ' | b'\t'..=b'\r' => (None, 1),
+            // Lua takes it for an `e` after a number, and for a dot after a dot.
+            0 => return None,
             b'-' if code.starts_with(b"--") => match long_bracket(&code[2..]) {
                 Some(len) => (None, 2 + len),
                 None => (None, span(2, |byte| !b"\r\n".contains(byte))),

@@ -101,7 +101,9 @@ impl<'a> Value<'a> {
     /// The same, or nil or false.
     pub(super) fn or_nil(self) -> Value<'a> {
         match self {
-            Value::Plain(argument @ (Literal(_) | Key(Some(_)))) => Value::Optional(argument),
+            Value::Plain(argument @ (Literal(_) | Argument::Integer(_) | Key(Some(_)))) => {
+                Value::Optional(argument)
+            }
             Value::Positive(number) => Value::Optional(Argument::Integer(number)),
             _ => self,
         }

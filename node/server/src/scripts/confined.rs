@@ -321,6 +321,7 @@ mod tests {
             (&format!("redis.call('incr', '{}')", "b".repeat(4097)), "", ScriptKeys::Unknown),
             (&many_names(200), "", ScriptKeys::Named),
             (&many_names(300), "", ScriptKeys::Unknown),
+            (&(many_names(256) + "redis.call(ARGV[1], KEYS[1])"), "GET", ScriptKeys::Unknown),
             ("ARGV[1] = 'b' redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
             ("table.insert(ARGV, 1, 'b') redis.call('incr', ARGV[1])", "a", ScriptKeys::Unknown),
         ] {

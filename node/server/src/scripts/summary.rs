@@ -189,7 +189,7 @@ impl Summary {
         let name = match call.first() {
             Some(Argument::Literal(name)) if is_publish(name) => return self.counted.extend(counted(None)),
             Some(Argument::Literal(name)) => name,
-            Some(Argument::Element(number)) => {
+            Some(Argument::Element(number)) if room.get() > 0 => {
                 let key = if let Some(Argument::Key(key)) = call.get(1) { *key } else { None };
                 self.counted.extend(counted(Some(Source::OfCommand(*number, key))));
                 return self.keys.extend([(Source::OfCommand(*number, key), Usage::UNKNOWN)]);
