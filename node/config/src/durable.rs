@@ -8,7 +8,7 @@
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 /// Opens the directory that has the name `path`.
@@ -53,10 +53,13 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> io::Result<()> {
 /// Replaces the file at `path` by a copy if it has further hard links, so that these do not get the changes that follow.
 pub fn unshare(path: &Path) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
-    if fs::metadata(&path)?.nlink() == 1 {
+    let old = fs::metadata(&path)?;
+    if old.nlink() == 1 {
         return Ok(());
     }
     let new = Replacement::write(&path, &[])?;
+    // A repair often runs as root. Any other user can only keep the copy.
+    let _ = fchown(new.file(), Some(old.uid()), Some(old.gid()));
     io::copy(&mut File::open(&path)?, &mut new.file())?;
     new.file().sync_all()?;
     new.put()?.sync_all()

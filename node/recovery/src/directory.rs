@@ -62,7 +62,7 @@ pub struct Home {
     pub(crate) has_previous_aof: bool,
     pub(crate) has_manifest: bool,
     pub(crate) has_old_aof: bool,
-    /// The manifest has a second name. A rewrite replaces it, so its files are kept already.
+    /// The manifest and all files with content have second names. A rewrite or a cut replaces some, so it is kept already.
     pub is_aof_kept: bool,
     /// The base and incremental files in the folder, whether or not a manifest names them.
     pub(crate) parts: Vec<String>,
@@ -175,6 +175,7 @@ impl Home {
         let holding = |path: &Path| Holding::of_file(path).unwrap_or_default();
         let parts = Vec::from_iter(entries(&aof_folder).map(|path| name_of(&path)).filter(is_part));
         let paths = parts.iter().map(|name| aof_folder.join(name)).chain([files.old_aof.clone()]);
+        let listed = parts.iter().map(|name| aof_folder.join(name)).chain([manifest.clone()]);
         // An archive may have dropped the times.
         let changed_us = |file: fs::Metadata| match file.mtime() {
             ..=0 => u64::MAX,
@@ -197,7 +198,8 @@ impl Home {
             has_previous_aof,
             has_manifest: manifest.exists(),
             has_old_aof: files.old_aof.is_file(),
-            is_aof_kept: fs::metadata(&manifest).is_ok_and(|manifest| manifest.nlink() > 1),
+            is_aof_kept: manifest.exists()
+                && listed.flat_map(fs::metadata).all(|file| file.nlink() > 1 || file.len() == 0),
             unlisted: unlisted(config, &manifest, &parts),
             aof_written_us: paths.flat_map(fs::metadata).map(changed_us).max().unwrap_or(0),
             parts,

@@ -148,6 +148,20 @@ fn a_start_that_cuts_the_aofs_leaves_other_links_to_them_as_they_are() {
 }
 
 #[test]
+fn an_aof_that_was_cut_since_it_was_kept_is_kept_again() {
+    let mut pair = Pair::start(&AOF);
+    pair.process.kill();
+    let log = pair.path(0, FIRST_LOG);
+    fs::write(&log, [&fs::read(&log).unwrap()[..], b"*3"].concat()).unwrap();
+    for appendonly in ["no", "yes", "no"] {
+        pair.restart(&["--appendonly", appendonly]);
+        assert_eq!(pair.ask("SET b 1"), "+OK");
+        pair.process.kill();
+    }
+    assert_eq!(pair.files(0, "appendonlydir.kept-").len(), 2);
+}
+
+#[test]
 fn the_check_misses_the_first_core_but_no_snapshot_beside_an_aof() {
     for appendonly in ["yes", "no"] {
         let mut pair = Pair::start(&["--appendonly", appendonly]);
