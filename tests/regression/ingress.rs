@@ -366,6 +366,20 @@ fn asking_covers_a_transaction_beyond_a_slow_script() {
 }
 
 #[test]
+fn a_blocked_move_makes_a_push_hold_its_cores_only_beside_a_reader_in_its_slot() {
+    for (streams, holds) in [("a b", false), ("{d}done b", true)] {
+        let (_server, port) = process();
+        let [mut reader, mut worker, mut client] = [(); 3].map(|()| Client::connect(port));
+        reader.send(format!("XREAD BLOCK 0 STREAMS {streams} $ $\r\n").as_bytes());
+        worker.send(b"BLMOVE {d}wait {d}done RIGHT LEFT 0\r\n");
+        wait_until("both are blocked", || client.info("blocked_clients") == "2");
+        let held = client.info("ringmaster_ingress_requests_held");
+        ["MULTI", "SET c 1", "LPUSH {d}wait job", "EXEC"].into_iter().for_each(|line| _ = client.line(line));
+        assert_eq!(client.info("ringmaster_ingress_requests_held") != held, holds, "{streams}");
+    }
+}
+
+#[test]
 fn many_awaited_keys_do_not_make_writes_to_others_hold_their_cores() {
     let (_server, port) = process();
     let (mut reader, mut client) = (Client::connect(port), Client::connect(port));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
+use base::{Slot, key_slot};
 use bytes::Bytes;
 
 /// Why a client waits for a key.
@@ -11,7 +12,7 @@ use bytes::Bytes;
 pub enum Reason {
     /// It is a key of a cross-core wait.
     CrossCore,
-    /// It is the source of a move within one slot, which may fill such a key.
+    /// It is the source of a move within one slot, which may fill such a key there, also through further moves.
     Move,
 }
 
@@ -30,12 +31,12 @@ pub fn count<K: Ord + Copy>(counts: &mut BTreeMap<K, usize>, key: K, change: isi
 
 /// The waits that have begun and ended on a core since it has last told its gate.
 #[derive(Default)]
-pub struct AwaitedChanges(Vec<(Reason, u64, isize)>);
+pub struct AwaitedChanges(Vec<(Reason, u64, Slot, isize)>);
 
 impl AwaitedChanges {
     /// Adds or removes one wait for each of `keys`.
     pub fn note(&mut self, reason: Reason, keys: &[Bytes], change: isize) {
-        self.0.extend(keys.iter().map(|key| (reason, hash(key), change)));
+        self.0.extend(keys.iter().map(|key| (reason, hash(key), key_slot(key), change)));
     }
 
     #[inline]
@@ -44,25 +45,35 @@ impl AwaitedChanges {
     }
 }
 
-/// For each [`Reason`], the number of waits by the hash of their key.
+/// The numbers of waits by the hashes of their keys, and of cross-core waits by their slots.
 #[derive(Default)]
-pub(super) struct AwaitedKeys([BTreeMap<u64, usize>; 2]);
+pub(super) struct AwaitedKeys {
+    cross_core: BTreeMap<u64, usize>,
+    slots: BTreeMap<Slot, usize>,
+    moves: BTreeMap<u64, usize>,
+}
 
 impl AwaitedKeys {
     pub(super) fn apply(&mut self, changes: AwaitedChanges) {
-        changes
-            .0
-            .into_iter()
-            .for_each(|(reason, key, change)| count(&mut self.0[reason as usize], key, change));
+        for (reason, key, slot, change) in changes.0 {
+            match reason {
+                Reason::CrossCore => {
+                    count(&mut self.cross_core, key, change);
+                    count(&mut self.slots, slot, change);
+                }
+                Reason::Move => count(&mut self.moves, key, change),
+            }
+        }
     }
 
     /// Whether any write can pass.
     pub(super) fn is_empty(&self) -> bool {
-        self.0[Reason::CrossCore as usize].is_empty()
+        self.cross_core.is_empty()
     }
 
     pub(super) fn contains(&self, key: &[u8]) -> bool {
-        let key = hash(key);
-        self.0.iter().any(|counts| counts.contains_key(&key))
+        let hash = hash(key);
+        self.cross_core.contains_key(&hash)
+            || self.moves.contains_key(&hash) && self.slots.contains_key(&key_slot(key))
     }
 }
