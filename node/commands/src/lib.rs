@@ -45,3 +45,4 @@ pub use json::set::fails_to_assign;
 pub use long_reply::LongReply;
 pub use scan::parse_cursor;
 pub use sort::keys_of_patterns;
+pub use stream::may_claim;

@@ -235,6 +235,26 @@ fn idle_entries_wake_a_reader_of_several_streams() {
 }
 
 #[test]
+fn a_reader_that_claims_does_not_run_again_while_no_entry_is_idle_enough() {
+    let server = Server::start(2, &[]);
+    for streams in ["a >", "a b > >"] {
+        let (mut client, mut reader) = (server.client(), server.client_on(0));
+        expect(
+            &mut client,
+            "FLUSHALL;XGROUP CREATE a g 0 MKSTREAM;XGROUP CREATE b g 0 MKSTREAM;XADD a 1 f v",
+            "1-0",
+        );
+        expect(&mut client, "XREADGROUP GROUP g x STREAMS a >", "*[*[a, ");
+        send(&mut reader, &format!("XREADGROUP GROUP g y BLOCK 0 CLAIM 1000000 STREAMS {streams}"));
+        client.wait_for_blocked(1);
+        let mut idle = || client.line("XINFO CONSUMERS a g").items()[1].items()[5].to_string();
+        wait_until("its consumer has been idle for a second", || idle().len() > ":999".len());
+        expect(&mut client, "XCLAIM a g x 0 1-0 IDLE 2000000 JUSTID", "*[1-0]");
+        assert!(next(&mut reader).starts_with("*[*[a, "), "{streams}");
+    }
+}
+
+#[test]
 fn a_transaction_that_revokes_a_key_does_not_serve_its_user() {
     let server = Server::start(2, &[]);
     let (mut admin, mut worker) = (server.client_on(0), server.client_on(1));

@@ -24,6 +24,7 @@ pub(crate) use info::{consumers, groups, help as info_help, stream};
 pub(crate) use pending::{xack, xnack, xpending};
 pub(crate) use producers::{xcfgset, xidmprecord};
 pub(crate) use range::{xlen, xrange, xrevrange};
+pub use read::may_claim;
 pub(crate) use read::{xread, xreadgroup};
 
 use resp::Reply;

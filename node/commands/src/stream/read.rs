@@ -256,6 +256,24 @@ pub(crate) fn xreadgroup(ctx: &mut Ctx<'_>, args: &Args<'_>) -> CommandResult {
     Ok(())
 }
 
+/// Whether a blocked XREADGROUP with these `args` may get an idle entry from one of `streams` at `now_ms`, or an error.
+pub fn may_claim<'a>(
+    args: &Args<'_>,
+    mut streams: impl Iterator<Item = Option<&'a Stream>>,
+    now_ms: u64,
+) -> bool {
+    let Ok(Request { group: Some((name, _)), min_idle_ms: Some(idle_ms), .. }) =
+        Request::parse(args, true, 0)
+    else {
+        return false;
+    };
+    let has_idle = |stream: &Stream| {
+        let mut idle = stream.groups.get(name)?.known_longest_pending(now_ms.saturating_sub(idle_ms))?;
+        Some(idle.any(|id| stream.log.get(id).is_some()))
+    };
+    streams.any(|stream| stream.and_then(has_idle) != Some(false))
+}
+
 /// Handles one stream of XREADGROUP.
 fn read_for_group(
     ctx: &mut Ctx<'_>,

@@ -4,6 +4,7 @@ use base::probe::{self, Mark};
 use base::{Slot, key_slot};
 use commands::{Args, ExpiredKeys};
 use resp::Reply;
+use store::types::Stream;
 
 use crate::blocking::claims::{Pop, try_pop};
 use crate::blocking::moving::follow_migrated_keys;
@@ -151,12 +152,22 @@ pub(super) fn run_again(core: &mut Core, session: SessionId, claimed: Option<Slo
     core.telemetry.resume_request(interrupted);
 }
 
+/// Whether the streams of this core may have something for an XREADGROUP with CLAIM. To run it could take other cores.
+fn may_claim(core: &Core, session: SessionId) -> bool {
+    let (Some(wait), now_ms) = (core.blocked.get(session), core.env.now_ms()) else { return false };
+    let streams = wait.keys().iter().map(|key| {
+        let entry = core.data.keys().get_in(wait.context.db, key_slot(key), key);
+        entry.filter(|entry| !entry.is_expired(now_ms))?.get::<Stream>()
+    });
+    commands::may_claim(&Args::new(&wait.words()), streams, now_ms)
+}
+
 /// Ends the waits that the passing of time ends: claims that became due, and timeouts.
 pub fn time_out_blocked(core: &mut Core) {
     if !core.pause.is_on() && !core.scripting.is_busy() {
-        let claimers: Vec<SessionId> = core.blocked.claimers().collect();
+        let claimers = Vec::from_iter(core.blocked.claimers().filter(|session| may_claim(core, *session)));
         for session in claimers {
-            match core.blocked.get(session).filter(|wait| !wait.is_copy()).map(Blocked::is_cross_core) {
+            match core.blocked.get(session).map(Blocked::is_cross_core) {
                 Some(true) => core.blocked.make_due(session),
                 _ => rerun_blocked(core, session),
             }

@@ -125,7 +125,13 @@ impl Group {
     /// The entries last delivered at `until_ms` or before, oldest first.
     pub fn longest_pending(&mut self, until_ms: u64) -> impl Iterator<Item = StreamId> {
         let all = || self.pending.iter().map(|(id, pending)| (pending.delivered_at_ms, *id)).collect();
-        self.by_time.get_or_insert_with(all).range(..=(until_ms, StreamId::MAX)).map(|(_, id)| *id)
+        self.by_time.get_or_insert_with(all);
+        self.known_longest_pending(until_ms).into_iter().flatten()
+    }
+
+    /// The same without changing the group; `None` unless [`Group::longest_pending`] has been called.
+    pub fn known_longest_pending(&self, until_ms: u64) -> Option<impl Iterator<Item = StreamId>> {
+        Some(self.by_time.as_ref()?.range(..=(until_ms, StreamId::MAX)).map(|(_, id)| *id))
     }
 
     /// Brings `by_time` up to date with a change of a pending entry.
