@@ -318,14 +318,15 @@ impl Cluster {
         is_apart && self.same_shard(node, self.me) && !self.has_in_sync_set()
     }
 
-    /// Whether this master, which has no slots, would lose the keys of its predecessor's grants or of an import by following
-    /// `other`. A successor of this node, which has them too, would have no slots either, or is known as such.
+    /// Whether this master, which has no slots, would lose the keys of an import or of slots in doubt by following `other`. A
+    /// successor of this node, which has them too, would have no slots either, or is known as such.
     pub(crate) fn has_keys_apart_from(&self, other: NodeIndex) -> bool {
-        let imports =
-            self.myself().is_master() && !self.slots.importing.is_empty() && self.slots.replaced_at.is_none();
+        let is_unreplaced = self.myself().is_master() && self.slots.replaced_at.is_none();
+        let is_apart = |slot: &Slot| is_unreplaced || self.slots.owner(*slot).is_some();
         self.is_second_master(other)
             && !self.nodes[other].slots.is_empty()
-            && (imports || self.slots_left_in_doubt().iter().any(|slot| self.slots.owner(*slot).is_some()))
+            && (is_unreplaced && !self.slots.importing.is_empty()
+                || self.slots_left_in_doubt().iter().any(is_apart))
     }
 
     /// Whether this master has slots in doubt.

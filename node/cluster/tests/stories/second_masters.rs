@@ -57,3 +57,16 @@ fn one_without_slots_keeps_the_keys_that_it_imports_unless_its_own_replica_repla
         assert_eq!(net.nodes[3].myself().is_master(), stays, "{elected}");
     }
 }
+
+#[test]
+fn one_that_restarts_with_all_its_slots_in_doubt_keeps_their_keys() {
+    let mut net = join_shards(&Net::cluster(4, 0), 3);
+    net.advance(15_000);
+    let (slots, target) = (Vec::from_iter(net.nodes[3].myself().slots.iter()), net.id(2));
+    net.with(3, |node, now| assert!(node.grant_slots(&slots, target, now)));
+    net.kill(3);
+    net.command(0, "bumpepoch").unwrap();
+    net.restart(3);
+    net.advance(30_000);
+    assert!(is_served_by(&net, slots[0], 3));
+}
