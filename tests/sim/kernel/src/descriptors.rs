@@ -41,12 +41,14 @@ pub struct OpenFile {
     /// The flags of `open` and `F_SETFL`.
     pub flags: c_int,
     pub references: usize,
+    /// The error of an fsync through another open file, which its own next fsync reports too.
+    sync_error: Option<c_int>,
 }
 
 impl Kernel {
     /// Adds an open file with one reference.
     pub fn add_file(&mut self, object: Object) -> usize {
-        self.files.push(OpenFile { object, flags: libc::O_RDWR, references: 1 });
+        self.files.push(OpenFile { object, flags: libc::O_RDWR, references: 1, sync_error: None });
         self.files.len() - 1
     }
 
@@ -207,6 +209,14 @@ impl Kernel {
     pub fn end_fsync(&mut self, file: usize, fsync: Fsync) -> Result<()> {
         let (host, inode) = self.inode_of(file)?;
         let result = self.hosts[host].disk.end_fsync(fsync, &mut self.random);
+        if let Err(errno) = result {
+            let is_same = |object: &Object| matches!(object, Object::Inode { host: its_host, inode: its, .. } if (*its_host, *its) == (host, inode));
+            self.files
+                .iter_mut()
+                .filter(|open| is_same(&open.object))
+                .for_each(|open| open.sync_error = Some(errno));
+        }
+        let result = self.files[file].sync_error.take().map_or(result, Err);
         self.trace(|k| format!("{}: fsync: {result:?}", k.describe(host, inode)));
         self.disk_event(host);
         result
