@@ -299,6 +299,8 @@ marks! {
     AofEndsWithZeros,
     /// A start cuts off commands that depend on what the AOF of a sibling lacks.
     AofIsCutForSibling,
+    /// A core syncs the AOF of a sibling that has stalled.
+    SiblingSyncsStalledAof,
     /// Replies wait until a sibling has stored its share of a cross-core transaction.
     RepliesWaitForSiblingAof,
     /// An AOF rewrite fails after it has begun.

@@ -112,6 +112,7 @@ impl Core {
         {
             self.do_without_messages();
         }
+        storage::sync_for_stalled_cores(self);
         self.telemetry.stop_hot_keys_if_due(&self.env);
         self.run_cluster_timers();
         replication::abort_lost_full_sync(self);

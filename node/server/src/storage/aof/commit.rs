@@ -217,7 +217,7 @@ fn wanted_by_round(core: &Core, policy: AppendFsync) -> u64 {
 
 /// The fsync policy at this moment. With `no-appendfsync-on-rewrite` there is none during a save or a rewrite.
 /// After a failed fsync there is none either, because it would prove nothing.
-fn fsync_policy(core: &Core) -> AppendFsync {
+pub(super) fn fsync_policy(core: &Core) -> AppendFsync {
     let config = &core.env.config().persistence;
     let writes = core.aof.rewrites().running_s().is_some() || core.saves.running().is_some();
     let is_off = config.no_appendfsync_on_rewrite && writes || core.aof.needs_rewrite();
