@@ -354,6 +354,8 @@ simulate! {
 
     fn fchmod(fd: c_int, _mode: mode_t) -> c_int { with_inode(fd, |_, _| 0) }
 
+    fn fchown(fd: c_int, _user: libc::uid_t, _group: libc::gid_t) -> c_int { with_inode(fd, |_, _| 0) }
+
     fn statx(at: c_int, path: *const c_char, flags: c_int, _mask: c_uint, status: *mut libc::statx) -> c_int {
         // Rust's standard library asks in this way whether the call exists.
         if path.is_null() {
