@@ -106,6 +106,7 @@ impl Cluster {
     pub(crate) fn is_successor_without_claim(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
         let (node, myself) = (&self.nodes[sender], self.myself());
         node.master == Some(self.me)
+            && myself.is_master()
             && (node.has_doubts || myself.slots.is_empty())
             && node.config_epoch > myself.config_epoch
             && !self.has_in_sync_set()

@@ -70,3 +70,22 @@ fn one_that_restarts_with_all_its_slots_in_doubt_keeps_their_keys() {
     net.advance(30_000);
     assert!(is_served_by(&net, slots[0], 3));
 }
+
+#[test]
+fn late_news_of_a_successor_does_not_outlast_the_next_promotion() {
+    let mut net = Net::cluster(5, 6);
+    net.apart = [[0, 10]].into();
+    net.silent.insert(0);
+    net.ok(10, "failover takeover");
+    net.advance(500);
+    let late = net.last_sent[&10].clone();
+    net.ok(5, "failover takeover");
+    net.silent.clear();
+    net.advance(1200);
+    assert!(net.nodes[0].myself().is_replica());
+    net.deliver(10, 0, &late);
+    net.apart.clear();
+    net.ok(0, "failover takeover");
+    net.advance(3000);
+    assert!(net.nodes[0].myself().is_master() && net.nodes[0].is_ok());
+}
