@@ -10,6 +10,7 @@ use base::Slot;
 use crate::effects::Effect;
 use crate::move_notes::MoveNote;
 use crate::node::{Node, NodeIndex};
+use crate::slot_commands::SetSlot;
 use crate::slot_set::{SlotBits, slots_of, without};
 use crate::state::Cluster;
 use crate::wire::{Header, HeartbeatKind};
@@ -290,6 +291,9 @@ impl Cluster {
             self.nodes[source].label()
         ));
         self.slots.rebind(&mut self.nodes, slot, self.me);
+        // The replicas still import the slot. After a STABLE, only the claim would tell them that its keys count.
+        self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Node(self.my_id())));
+        self.tell_replicas(MoveNote::Taken, [slot]);
         self.bump_epoch();
         self.todo.update_state = true;
         self.save_later(true);
@@ -361,8 +365,7 @@ impl Cluster {
         if !taken.from_me.is_empty() && self.myself().is_master() {
             if self.same_shard(claimer, self.me) {
                 self.slots.has_dropped_shard_keys = true;
-                self.effects
-                    .push_back(Effect::TellReplicas(MoveNote::Lost, taken.from_me.iter().copied().collect()));
+                self.tell_replicas(MoveNote::Lost, taken.from_me.iter().copied());
             }
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }

@@ -1,10 +1,11 @@
-//! What a master tells its replicas about the last step of an atomic slot migration.
+//! What a master tells its replicas about the last step of a slot migration.
 //!
 //! A note travels in the replication stream, so it is in order with the keys, and the master knows when it has arrived.
 //! Its text is a word, a node or `-`, and the slots: `offered NODE 1-5,9-9`. A request adds an epoch.
 
 use base::{NodeId, Slot};
 
+use crate::effects::Effect;
 use crate::nodes_conf::{read_slot_list, slot_list};
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
@@ -18,6 +19,8 @@ pub enum MoveNote {
     Requested(NodeId, u64),
     /// The master is about to grant them to this node (see `grants`).
     Granted(NodeId),
+    /// The master has taken them at the end of a move by MIGRATE.
+    Taken,
     /// The master is about to delete the keys that were offered.
     Dropped,
     /// The master keeps the slots that it had granted.
@@ -36,6 +39,7 @@ impl MoveNote {
             MoveNote::Offered(from) => format!("offered {from} {slots}"),
             MoveNote::Requested(by, epoch) => format!("requested {by} {slots} {epoch}"),
             MoveNote::Granted(to) => format!("granted {to} {slots}"),
+            MoveNote::Taken => format!("taken - {slots}"),
             MoveNote::Dropped => format!("dropped - {slots}"),
             MoveNote::Doubted => format!("doubted - {slots}"),
             MoveNote::Lost => format!("lost - {slots}"),
@@ -45,6 +49,10 @@ impl MoveNote {
 }
 
 impl Cluster {
+    pub(crate) fn tell_replicas(&mut self, note: MoveNote, slots: impl IntoIterator<Item = Slot>) {
+        self.effects.push_back(Effect::TellReplicas(note, slots.into_iter().collect()));
+    }
+
     /// Applies a note of this replica's master. One that it does not understand comes from a later version.
     pub fn apply_move_note(&mut self, text: &str, now: u64) {
         let [word, node, slots, ref rest @ ..] = text.split(' ').collect::<Vec<_>>()[..] else { return };
@@ -61,6 +69,11 @@ impl Cluster {
                 self.note_request(&slots, by, epoch);
             }
             ("granted", Ok(to)) => self.add_grant(slots, to, true, now),
+            ("taken", _) => {
+                for slot in slots.iter() {
+                    self.slots.offers.entry(slot).and_modify(|offer| offer.is_taken = true);
+                }
+            }
             ("dropped", _) => _ = self.forget_offers(&slots),
             ("kept", _) => {
                 self.slots.grants.retain(|grant| !grant.is_of(&slots));

@@ -5,7 +5,8 @@
 //! before the claim:
 //!
 //! - SETSLOT NODE ends a move by MIGRATE. The keys are on no other shard, so the replica takes the slot when it is
-//!   promoted.
+//!   promoted. It gets the command before its master runs it, which may fail. So STABLE can still cancel the move, until
+//!   the master says that it has taken the slot.
 //! - An atomic migration says which slots it has been granted (`move_notes`). The source may get them back after all. So a
 //!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them. As long as it might,
 //!   the offer is *open*. Its packets say so, and the source does not resume its writes (see `lapse`).
@@ -25,7 +26,9 @@ use crate::effects::Effect;
 use crate::grants::CLAIM_WAIT_MS;
 use crate::handover::slot_count_text;
 use crate::imports::Import;
+use crate::move_notes::MoveNote;
 use crate::node::NodeIndex;
+use crate::slot_commands::SetSlot;
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
@@ -38,12 +41,14 @@ pub(crate) struct Offer {
     is_final: bool,
     /// Whether it is from before the start of this process.
     is_stored: bool,
+    /// Whether the master has said that it has taken the slot.
+    pub(crate) is_taken: bool,
 }
 
 impl Offer {
     /// An offer that was read from `nodes.conf`.
     pub(crate) fn stored(from: NodeIndex, is_final: bool, now: u64) -> Offer {
-        Offer { from, since: now, is_final, is_stored: true }
+        Offer { from, since: now, is_final, is_stored: true, is_taken: false }
     }
 }
 
@@ -93,15 +98,29 @@ impl Cluster {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
             self.forget_grant(slot);
-            self.slots.offers.insert(slot, Offer { from, since: now, is_final, is_stored: false });
+            let offer = Offer { from, since: now, is_final, is_stored: false, is_taken: false };
+            self.slots.offers.insert(slot, offer);
             self.offers_changed();
         }
     }
 
-    /// Called when an operator begins or ends another move of `slot`. The keys of the offer may be outdated by now.
-    pub(crate) fn drop_offer(&mut self, slot: Slot) {
-        if self.slots.offers.remove(&slot).is_some() && self.myself().is_master() && !self.serves(slot) {
+    /// Called for a SETSLOT. If that cancels the move of `slot` or belongs to another one, the keys of the offer may become outdated.
+    pub(crate) fn drop_offer_if_outdated(&mut self, slot: Slot, action: SetSlot) {
+        let Some(offer) = self.slots.offers.get(&slot) else { return };
+        let is_outdated = match action {
+            SetSlot::Node(id) => id != self.nodes[self.my_master()].id,
+            // It cancels only an import by MIGRATE that is still open on the master.
+            SetSlot::Stable => offer.is_final && !offer.is_taken,
+            SetSlot::Migrating(_) | SetSlot::Importing(_) => true,
+        };
+        if !is_outdated {
+            return;
+        }
+        self.slots.offers.remove(&slot);
+        if self.myself().is_master() && !self.serves(slot) {
             self.save_later(true);
+            // The replicas may know less about the offer, and keep it.
+            self.tell_replicas(MoveNote::Dropped, [slot]);
             self.effects.push_back(Effect::DeleteKeys(vec![slot]));
         }
     }

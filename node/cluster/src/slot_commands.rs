@@ -6,6 +6,7 @@ use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
 use crate::imports::Import;
+use crate::move_notes::MoveNote;
 use crate::node::NodeIndex;
 use crate::slot_set::SlotSet;
 use crate::slots::Owner;
@@ -185,9 +186,7 @@ impl Cluster {
     ) -> Result<(), CommandError> {
         let action = if from_master { self.as_of_now(slot, action) } else { action };
         self.check_set_slot(slot, action, keys_in_slot, from_master)?;
-        if !matches!(action, SetSlot::Node(id) if id == self.nodes[self.my_master()].id) {
-            self.drop_offer(slot);
-        }
+        self.drop_offer_if_outdated(slot, action);
         if action == SetSlot::Node(self.my_id()) && self.serves(slot) && self.is_collected(slot) {
             // The operator gives up the keys that the other node has.
             self.close_slot_in_shard(slot);
@@ -300,6 +299,7 @@ impl Cluster {
                 self.save_later(!self.nodes[giver].sibling);
             }
             if owner == self.me {
+                self.tell_replicas(MoveNote::Taken, [slot]);
                 // With a new epoch, the other nodes accept the new owner instead of the old one. But that epoch would also
                 // take all slots from a successor, so a replaced master relies on the source to give the slot up.
                 if !self.may_lose_slots_to_successor() && self.bump_epoch() {

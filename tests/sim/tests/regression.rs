@@ -173,6 +173,12 @@ fn the_replica_of_an_emptied_master_is_not_elected() {
     }
 }
 
+/// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
+#[test]
+fn a_move_that_has_ended_is_not_cancelled() {
+    check_moves(9_568_454, Options { masters: 4, replicas: 1, ..Options::of_seed(9_568_454) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

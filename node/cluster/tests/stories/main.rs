@@ -22,4 +22,5 @@ mod orders;
 mod returning_target;
 mod second_masters;
 mod siblings;
+mod stable;
 mod unaware_replicas;
