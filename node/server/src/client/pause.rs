@@ -59,7 +59,7 @@ pub enum Throttle {
     /// A sibling that must evict keys.
     Eviction,
     /// Siblings that have not taken published messages, or logged their shares of transactions.
-    Mesh,
+    Siblings,
 }
 
 /// One pause.

@@ -135,7 +135,7 @@ impl Core {
             eviction::publish_change(self);
         }
         let is_congested = self.mesh.is_congested() || self.shared.journals.is_congested(self.env.index());
-        match self.pause.set_throttle(Throttle::Mesh, is_congested) {
+        match self.pause.set_throttle(Throttle::Siblings, is_congested) {
             true if is_congested => probe::mark(Mark::WritesWaitForMesh),
             true => self.resume_paused(),
             false => {}
