@@ -69,8 +69,8 @@ marks! {
     ReplyIsLent,
     /// The pieces of a request answer in one message.
     AnswersAreJoined,
-    /// A core sends the stream of the process in place of the busy core that has the replica's connection.
-    SenderIsReplaced,
+    /// The replication thread takes the connection of a replica from its core.
+    ReplicaIsLent,
     /// A forwarded read is answered while other replies wait for the logs of siblings.
     ReadOvertakesShares,
     /// The barrier of a slot move waits behind postponed commands.

@@ -243,6 +243,7 @@ fn start_cores(
     store::hash::set_hash_seed(random_u64());
     let ids: Vec<NodeId> = setups.iter().map(|setup| setup.cluster.my_id()).collect();
     let (shared, mail) = (setups[0].shared.clone(), setups[0].shared.bus_mail.clone());
+    replication::process::sender::start(process.clone(), shared.replication.clone())?;
     trunks::start(
         process.clone(),
         mail,

@@ -9,5 +9,6 @@ pub mod process;
 mod replay;
 mod replica_behaviour;
 mod resume;
+pub mod sender;
 mod sync;
 pub mod writer;

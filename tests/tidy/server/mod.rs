@@ -25,6 +25,7 @@ const PLAIN_VALUES: &[&str] = &[
     "Holding",
     "Ingress",
     "KeyCounts",
+    "LentConnection",
     "OpenReply",
     "Options",
     "PendingReport",
@@ -44,6 +45,7 @@ const PLAIN_VALUES: &[&str] = &[
     "SlotRun",
     "Source",
     "TrackingOptions",
+    "Traffic",
     "Wait",
 ];
 

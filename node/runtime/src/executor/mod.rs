@@ -58,6 +58,26 @@ pub fn spawn(name: &str, seat: Option<Seat>, main: impl FnOnce() + Send + 'stati
     Ok(Running { ended })
 }
 
+/// Starts a thread that is not pinned. It runs `main` with the result of `prepare`, for which the caller waits.
+///
+/// # Errors
+/// The system cannot create a thread, or `prepare` has failed.
+pub fn spawn_prepared<T>(
+    name: &str,
+    prepare: impl FnOnce() -> io::Result<T> + Send + 'static,
+    main: impl FnOnce(T) + Send + 'static,
+) -> io::Result<()> {
+    let (report, reports) = channel();
+    spawn(name, None, move || match prepare() {
+        Ok(prepared) => {
+            let _ = report.send(Ok(()));
+            main(prepared);
+        }
+        Err(e) => drop(report.send(Err(e))),
+    })?;
+    reports.recv().map_err(io::Error::other)?
+}
+
 /// Sets the timer slack of the calling thread to one microsecond. By default, a timer may be 50 microseconds late,
 /// which is half of the time for which requests are collected (`coalesce-usec`).
 fn set_timer_slack() {

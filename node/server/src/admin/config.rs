@@ -268,6 +268,7 @@ fn rewrite_file(process: &Process, call: &mut Call<'_>, force_all: bool) -> Comm
 
 /// CONFIG RESETSTAT
 pub fn resetstat(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    crate::replication::count_traffic(core);
     let Core { telemetry, cluster, data, scripting, .. } = core;
     telemetry.reset_statistics();
     data.garbage_mut().reset_freed();

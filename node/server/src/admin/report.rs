@@ -20,6 +20,7 @@ use crate::connections::handlers::acl::{log_entries, write_log};
 use crate::connections::handlers::client;
 use crate::core::Core;
 use crate::keyspace::digest::{self, Digests};
+use crate::replication::count_traffic;
 use crate::scripts::handlers::function::Functions;
 use crate::telemetry::commandlog::Entry;
 use crate::telemetry::hotkeys::report::Report;
@@ -74,8 +75,9 @@ pub struct ReportRequest<'a> {
 }
 
 /// Replies with this core's report.
-pub fn show(core: &Core, call: &mut Call<'_>) -> CommandResult {
+pub fn show(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     let (command, args) = (call.kind, call.args);
+    count_traffic(core);
     let report = CoreReport::collect(
         core,
         ReportRequest { command, args, db: call.client.db(), client: Some(call.client), of_process: false },

@@ -4,6 +4,7 @@ use commands::table::{self, CommandRef, Flags};
 
 use crate::client::connection::Client;
 use crate::client::pause::MAY_WRITE;
+use crate::telemetry::Traffic;
 
 /// The times and counters of a connection.
 #[derive(Default)]
@@ -66,6 +67,18 @@ impl Client {
     pub fn count_input(&mut self, bytes: usize, now_ms: u64) {
         self.activity.active_ms = now_ms;
         self.activity.bytes_in += bytes as u64;
+    }
+
+    /// Counts what another thread has done on its connection.
+    pub fn count_traffic(&mut self, traffic: &Traffic, now_ms: u64) {
+        if traffic.reads > 0 {
+            self.count_input(traffic.bytes_in as usize, now_ms);
+        }
+        if traffic.writes > 0 {
+            self.activity.served_ms = now_ms;
+        }
+        self.activity.bytes_out += traffic.bytes_out;
+        self.count_commands(traffic.commands);
     }
 
     /// Counts commands that have run.

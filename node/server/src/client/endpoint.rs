@@ -4,7 +4,7 @@ use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
 use cluster::ClientTransport;
 use runtime::ring::{Op, Token};
-use socket2::{SockRef, Socket};
+use socket2::SockRef;
 use tls::session::TlsSession;
 
 use crate::client::connection::Client;
@@ -27,6 +27,8 @@ pub(super) struct Endpoint {
     pub(super) receiving: bool,
     /// Receiving is paused: the client has sent enough requests behind one that waits.
     pub(super) recv_paused: bool,
+    /// Another thread has the connection, or is about to get it. No receive starts any more.
+    pub(super) is_lent: bool,
 }
 
 impl Endpoint {
@@ -42,6 +44,7 @@ impl Endpoint {
             local,
             receiving: false,
             recv_paused: false,
+            is_lent: false,
         }
     }
 }
@@ -50,11 +53,6 @@ impl Client {
     /// The descriptor, for the ring.
     pub fn fd(&self) -> RawFd {
         self.endpoint.descriptor.as_raw_fd()
-    }
-
-    /// A second handle of its socket, unless that carries TLS.
-    pub fn plain_socket(&self) -> Option<Socket> {
-        (!self.endpoint.tls).then(|| self.endpoint.descriptor.try_clone().ok()).flatten().map(Socket::from)
     }
 
     /// The token for an operation on its socket.

@@ -30,13 +30,11 @@ pub enum Source {
     Replicas,
     /// The records of this core that are in the replication stream of the process; see `propagation::journal`.
     Stream,
-    /// The changes of that stream for which no busy core keeps a replica waiting; see `replication::senders`.
-    Senders,
 }
 
 /// A mark for each [`Source`]. Mark 0 is passed from the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Marks([u64; 6]);
+pub(super) struct Marks([u64; 5]);
 
 impl Marks {
     /// These marks, with that of `source` at least at `mark`.
@@ -55,7 +53,7 @@ impl Marks {
 
     /// These marks, for replies that depend on no write which waits for a sibling.
     pub(super) fn without_siblings(self) -> Marks {
-        self.without(Source::SiblingAofs).without(Source::Stream).without(Source::Senders)
+        self.without(Source::SiblingAofs).without(Source::Stream)
     }
 
     #[inline]
@@ -136,14 +134,6 @@ impl HeldReplies {
 
     pub fn is_empty(&self) -> bool {
         self.batches.is_empty()
-    }
-
-    /// Runs `hold` for replies that need not wait for `source`.
-    pub(super) fn ignoring(&mut self, source: Source, hold: impl FnOnce(&mut HeldReplies)) {
-        let required = self.required;
-        self.required = required.without(source);
-        hold(self);
-        self.required = required;
     }
 
     /// What the replies of this iteration need.

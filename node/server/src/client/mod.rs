@@ -48,7 +48,7 @@ pub mod relayed;
 mod replies;
 pub mod reply_queue;
 mod scheduling;
-mod socket;
+pub mod socket;
 pub mod subscriber_rules;
 mod table;
 pub mod task_channels;

@@ -1,15 +1,16 @@
 //! The steps that the event loop takes on the socket of a client. `connections::sockets` calls them.
 
+use std::io;
 use std::os::fd::OwnedFd;
 
-use commands::table::{MAY_REPLICATE, WRITE};
 use runtime::ring::{ClientRing, Completion, Op, Token};
+use socket2::Socket;
 use tls::session::TlsSession;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
 use crate::client::endpoint::Endpoint;
-use crate::client::held_replies::{HeldReplies, Source};
+use crate::client::held_replies::HeldReplies;
 use crate::client::permissions::AccessControl;
 use crate::process::listeners::ListenerKind;
 use crate::process::session::SessionId;
@@ -17,21 +18,44 @@ use crate::process::session::SessionId;
 /// Replies of more bytes are not delayed.
 const DELAY_BYTES: usize = 16 * 1024;
 
+/// A connection on which another thread sends and receives.
+pub struct LentConnection {
+    pub socket: Socket,
+    pub secure: Option<Box<TlsSession>>,
+    /// What was received and has not run.
+    pub input: Vec<u8>,
+    pub peer: String,
+}
+
 impl Client {
+    /// Takes a step towards lending its connection, and returns that once all is sent and the ring has let go of it. The client
+    /// must get no output from then on.
+    pub fn try_to_lend(&mut self, ring: &mut ClientRing) -> Option<io::Result<LentConnection>> {
+        if !self.is_open() || !self.is_answered() || self.has_to_send() {
+            return None;
+        }
+        self.endpoint.is_lent = true;
+        self.stop_receiving(ring);
+        self.has_no_pending_io().then(|| {
+            let input = self.take_input().map_or(Some(Vec::new()), |it| it.as_received().map(Vec::from));
+            let input = input.ok_or(io::ErrorKind::InvalidData)?;
+            let socket = self.endpoint.descriptor.try_clone()?.into();
+            Ok(LentConnection { socket, secure: self.take_tls(), input, peer: self.peer().to_owned() })
+        })
+    }
+
     /// Has the ring receive from it.
     pub fn start_receive(&mut self, ring: &mut ClientRing) {
-        self.endpoint.receiving = true;
-        ring.recv(self.token(Op::Recv), self.fd());
+        if !self.endpoint.is_lent {
+            self.endpoint.receiving = true;
+            ring.recv(self.token(Op::Recv), self.fd());
+        }
     }
 
     /// Sends the replies that may leave, and holds the others.
     #[inline]
     pub fn send_or_hold(&mut self, held: &mut HeldReplies, ring: &mut ClientRing, now_ms: u64) {
-        // The replies to a client that only reads acknowledge nothing.
-        match held.waits_for(Source::Senders) && !self.has_used(WRITE | MAY_REPLICATE) {
-            true => held.ignoring(Source::Senders, |held| self.hold_replies(held)),
-            false => self.hold_replies(held),
-        }
+        self.hold_replies(held);
         self.start_send(ring, now_ms);
     }
 

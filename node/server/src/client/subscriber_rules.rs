@@ -1,12 +1,15 @@
 //! Which commands are forbidden to clients that receive messages: subscribers, monitors and replicas.
 
+use std::fmt::Display;
+
 use commands::table::{CommandRef, Run, ServerCommand};
 use commands::{Error, table};
 use resp::Proto;
+use runtime::log::warning;
 
 use crate::client::connection::{Client, Role};
 
-const STREAM_AND_KEYS: Error = Error::new("ERR Replica can't interact with the keyspace");
+pub const STREAM_AND_KEYS: Error = Error::new("ERR Replica can't interact with the keyspace");
 
 /// The error if `client` must not run `command` because it receives messages. A replica is disconnected instead.
 pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error> {
@@ -21,6 +24,11 @@ pub fn subscriber_forbids(client: &Client, command: CommandRef) -> Option<Error>
     );
     (client.options.monitor && touches_keys || client.role == Role::Replica && has_reply)
         .then_some(STREAM_AND_KEYS)
+}
+
+/// Logs why the replica at `peer` is disconnected.
+pub fn log_reply_to_replica(peer: &str, error: impl Display) {
+    warning!("Replica {peer} generated a reply to a command, disconnecting it: {error}");
 }
 
 /// Whether a RESP2 client with subscriptions may run `command`. Others are forbidden, because in RESP2 the client cannot

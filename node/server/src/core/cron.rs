@@ -173,7 +173,6 @@ impl Core {
     /// requests waiting that need nothing else of it.
     fn do_without_messages(&mut self) {
         crate::coordinator::accept_turn(self);
-        self.replication.note_process_change();
         self.mesh.wake_for_pieces();
         self.resume_paused();
     }

@@ -123,6 +123,7 @@ impl EventLoop {
         if has_messages {
             core.scheduler.sibling_message();
         }
+        replication::take_news(core);
         if core.clients.has_leaving() {
             moves::send_leaving(core, &mut self.ring);
         }

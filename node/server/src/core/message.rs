@@ -138,8 +138,6 @@ pub enum Message {
     /// Only keeps the receiver from sleeping. Shares that its replies wait for are now in the AOFs or in the replication stream of
     /// the process, or the parts of one of its searches have reported.
     Wake,
-    /// The replication stream of the process has grown, or one of its replicas has acknowledged it or must be closed.
-    ProcessStreamChanged,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),
     /// These slots left the process. Ingress clients are unsubscribed from their shard channels.

@@ -10,7 +10,7 @@ use crate::connections::{moves, sockets};
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::pubsub::monitor::send_to_monitors;
-use crate::{blocking, defrag, ingress, metrics, migration, pubsub, replication, scripts, search, tracking};
+use crate::{blocking, defrag, ingress, metrics, migration, pubsub, scripts, search, tracking};
 
 impl Core {
     /// Handles all received messages, and runs the queued pieces. Returns whether there were any.
@@ -97,10 +97,6 @@ impl Core {
                 Message::PagesFreed => self.defrag.note_pages_freed(),
                 Message::SearchRound(round) => search::take_round(self, *round),
                 Message::Wake => {}
-                Message::ProcessStreamChanged => {
-                    self.replication.note_process_change();
-                    replication::answer_waits(self);
-                }
                 Message::StartHotkeys(plan) => self.telemetry.start_hot_keys(*plan),
                 Message::SlotsGone(slots) => pubsub::end_shard_channels(self, &slots, true),
             }

@@ -34,6 +34,7 @@ use commands::{Args, CommandResult, table};
 
 use crate::client::connection::Client;
 use crate::client::exec_context::ExecContext;
+use crate::client::subscriber_rules::log_reply_to_replica;
 use crate::client::transaction::{Queued, exec_abort_for};
 use crate::command::{Demand, OUT_OF_MEMORY, Obstacle};
 use crate::connections::handlers::client::apply_missed_kills;
@@ -90,10 +91,7 @@ impl Core {
         };
         if let Err(error) = outcome {
             if client.is_replica() {
-                runtime::log::warning!(
-                    "Replica {} generated a reply to a command, disconnecting it: {error}",
-                    client.peer()
-                );
+                log_reply_to_replica(client.peer(), error);
                 return client.shut();
             }
             client.break_transaction();

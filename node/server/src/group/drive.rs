@@ -182,14 +182,13 @@ fn advance(core: &mut Core, now: u64) {
 }
 
 fn review_replicas(core: &mut Core, now: u64) {
-    let Core { env, shared, group, mesh, .. } = core;
+    let Core { env, shared, group, .. } = core;
     let Some(member) = &mut group.member else { return };
     let has_verdicts = shared.replication.with(|shared| {
         if member.leads() && member.cluster.config().synchronous {
             let (is_saved, last_acked) = (member.is_saved(), member.last_acked);
             let leader =
                 Leader { cluster: &mut member.cluster, joining: &mut member.joining, is_saved, last_acked };
-            shared.excuse_replicas(|core| mesh.pulses().is_late(core, env.steady_ms()));
             shared.review_members(leader, env.config(), now)
         } else {
             member.cluster.set_cut_off(false, now);

@@ -43,7 +43,7 @@ impl Core {
     #[inline]
     pub fn overtakes_shares(&self, command: CommandRef, slot: Slot) -> bool {
         let unsettled = self.propagation.unsettled();
-        (unsettled.has_begun() || self.held_replies.waits_for(Source::Senders))
+        unsettled.has_begun()
             && matches!(command.run, Run::Data(_))
             && command.has(READONLY)
             && !command.reads_unnamed_keys()

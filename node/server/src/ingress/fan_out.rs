@@ -231,6 +231,7 @@ pub(super) fn begin_report(
     if command == ServerCommand::HotkeysStart {
         start_tracking(core, args, true)?;
     }
+    crate::replication::count_traffic(core);
     let request = ReportRequest { command, args, db: client.db(), client: Some(client), of_process: true };
     CoreReport::collect(core, request)
 }

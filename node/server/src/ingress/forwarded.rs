@@ -359,6 +359,7 @@ fn run_frame(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Repl
 fn report_to_sibling(core: &mut Core, header: &Header, args: &Args<'_>, reply: &mut Reply) {
     let command = header.command();
     let Run::Server(kind) = command.run else { return };
+    crate::replication::count_traffic(core);
     let message = SizedMessage::try_new(|| {
         let report = CoreReport::collect(
             core,

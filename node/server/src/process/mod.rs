@@ -308,7 +308,12 @@ impl Process {
 
     /// Wakes all cores up, so that they see a change in the shared state.
     pub fn wake_cores(&self) {
-        self.cores.iter().for_each(|core| executor::signal(core.event_fd.as_raw_fd()));
+        (0..self.cores.len() as u16).for_each(|core| self.wake_core(core));
+    }
+
+    /// The same for one core.
+    pub fn wake_core(&self, core: u16) {
+        executor::signal(self.cores[usize::from(core)].event_fd.as_raw_fd());
     }
 
     /// Notes that a core has loaded its data. Returns whether it was the last one.

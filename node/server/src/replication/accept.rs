@@ -2,21 +2,21 @@
 
 use base::NodeId;
 use base::probe::{self, Mark};
-use commands::{CommandResult, Error, error};
+use commands::{Args, CommandResult, Error, error};
 use replication::FullSyncReason;
 use resp::{parse_integer, split_line};
 use runtime::log::{notice, routine, warning};
 
 use crate::client::connection::Client;
+use crate::client::subscriber_rules::STREAM_AND_KEYS;
+use crate::coordinator::Cores;
 use crate::core::Core;
-use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::process::is_whole;
 use crate::replication::replicas::{
     Filter, KEEPS_FILES, MEMBER_CAPABILITY, NODE_CAPABILITY, PROCESS_CAPABILITY, Readiness, Replica,
     ReplicaState,
 };
-use crate::replication::senders::Attention;
 use crate::replication::{Replication, Scope, Stream, replica_output_limit};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
@@ -50,7 +50,7 @@ const NOT_WHOLE: Error = Error::new(
 );
 
 impl Replication {
-    /// REPLCONF option value
+    /// An option of REPLCONF, from a client that has not asked for data yet.
     pub(super) fn configure_replica(
         &mut self,
         env: &Env,
@@ -58,12 +58,9 @@ impl Replication {
         option: &[u8],
         value: &[u8],
     ) -> CommandResult {
-        if !client.is_replica() {
-            let replica = self.stream.replicas.entry_of(client, env.steady_ms());
-            replica.is_own_process |= option == b"capa" && value == env.process().run_id().as_bytes();
-            return configure(replica, option, value);
-        }
-        self.change_replica(client.index(), |replica| configure(replica, option, value)).unwrap_or(Ok(()))
+        let replica = self.stream.replicas.entry_of(client, env.steady_ms());
+        replica.is_own_process |= option == b"capa" && value == env.process().run_id().as_bytes();
+        configure(replica, option, value)
     }
 
     fn prepare_full_sync(&mut self, env: &Env, scope: Scope, client: &Client, can_wait: bool) {
@@ -111,9 +108,6 @@ pub(super) fn accept_replica(
     replica.note_seen(now_ms);
     let can_wait = replica.supports_eof_marker && !replica.snapshot_only;
     client.become_replica();
-    if scope == Scope::Process {
-        replica.attention = Attention::new(client.plain_socket());
-    }
     let limit = replica_output_limit(core.env.config()).hard_bytes;
     if !core.replication.change(scope, |stream| stream.add_replica(client, replica, resumes.flatten(), limit))
     {
@@ -162,38 +156,51 @@ fn choose_stream(core: &Core, client: &Client, replica: &Replica) -> Result<Scop
     }
 }
 
-/// REPLCONF ACK: the replica has applied its stream up to `acked`, and fsynced it up to `synced`.
-pub(super) fn take_acknowledgement(
-    core: &mut Core,
-    client: &Client,
-    acked: u64,
-    synced: Option<u64>,
-    readiness: Readiness,
-) {
-    let scope = core.replication.scope_of(client.index());
-    let has_loaded = core.replication.change(scope, |stream| {
-        let replica = stream.replicas.get(core.env.index(), client.index())?;
-        if !replica.has_acknowledged() {
-            stream.overruled.exempt(replica);
-        }
-        replica.readiness = readiness;
-        replica.acknowledge(acked, synced, core.env.steady_ms()).then(|| replica.name())
-    });
-    if let Some(name) = has_loaded {
-        notice!("Synchronization with replica {name} succeeded");
+/// REPLCONF from a `client` that has asked for data.
+pub(super) fn hear_replica(core: &mut Core, client: &Client, args: &Args<'_>) -> CommandResult {
+    let (scope, now_ms) = (core.replication.scope_of(client.index()), core.env.steady_ms());
+    if core.replication.change(scope, |stream| stream.run_request(client.id(), args, now_ms))? {
         core.replication.count_good_replicas(&core.env);
     }
     if scope == Scope::Process {
-        core.replication.process.with(|shared| {
-            shared.confirm(core.env.bus_now());
-            shared
-                .take_waiting_cores()
-                .for_each(|core_index| core.mesh.send(core_index, || Message::ProcessStreamChanged))
-        });
+        let process = &core.replication.process;
+        let waiting = process.with(|shared| Cores::from_iter(shared.take_waiting_cores(core.env.bus_now())));
+        let others = waiting.into_iter().filter(|other| *other != core.env.index());
+        others.for_each(|other| process.tell(core.env.process(), other));
     }
+    Ok(())
 }
 
 impl Stream {
+    /// Runs a request of the replica whose client has this `id`. Returns whether that has loaded its snapshot just now.
+    ///
+    /// # Errors
+    /// The request has a reply, which would become part of the stream.
+    pub(super) fn run_request(&mut self, id: u64, args: &Args<'_>, now_ms: u64) -> Result<bool, Error> {
+        let is_repeated = args.is(0, "sync") || args.is(0, "psync");
+        let Some(replica) = self.replicas.with_id(id).filter(|_| !is_repeated) else { return Ok(false) };
+        if !args.is(0, "replconf") {
+            return Err(STREAM_AND_KEYS);
+        }
+        let (options, end) = split_options(args)?;
+        options.chunks(2).try_for_each(|pair| configure(replica, &pair[0].to_ascii_lowercase(), pair[1]))?;
+        // ACK offset [FACK offset] [SYNCHRONOUS 1 | AWAITS-AOF 1]
+        let offset = |at: usize, name| {
+            let text = end.get(at + 1).filter(|_| end.is(at, name))?;
+            u64::try_from(parse_integer(text)?).ok()
+        };
+        let Some(acked) = offset(0, "ack") else { return Ok(false) };
+        if !replica.has_acknowledged() {
+            self.overruled.exempt(replica);
+        }
+        replica.readiness = Readiness::of_option(end[end.len() - 2]);
+        let has_loaded = replica.acknowledge(acked, offset(2, "fack"), now_ms);
+        if has_loaded {
+            notice!("Synchronization with replica {} succeeded", replica.name());
+        }
+        Ok(has_loaded)
+    }
+
     /// Adds a replica that waits for a snapshot, unless the stream continues where it `resumes`. Returns whether it does.
     fn add_replica(
         &mut self,
@@ -260,6 +267,17 @@ impl Stream {
             }
         }
     }
+}
+
+/// The arguments of REPLCONF up to ACK or GETACK, and those from there on. Only a master sends GETACK, and its stream runs in
+/// `replication::apply`.
+pub(super) fn split_options<'a>(args: &'a Args<'a>) -> Result<(&'a [&'a [u8]], Args<'a>), Error> {
+    if args.len().is_multiple_of(2) {
+        return Err(error::SYNTAX);
+    }
+    let end = (1..args.len()).step_by(2).find(|at| args.is(*at, "ack") || args.is(*at, "getack"));
+    let (options, rest) = args.split_at(end.unwrap_or(args.len()));
+    Ok((&options[1..], Args::new(rest)))
 }
 
 fn flag(value: &[u8]) -> Result<bool, Error> {

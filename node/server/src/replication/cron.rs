@@ -5,7 +5,7 @@ use runtime::log::warning;
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::core_link::reconnect;
-use crate::replication::feed::write_to_replica;
+use crate::replication::feed::{count_traffic, write_to_replica};
 use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::{Replica, ReplicaState};
 use crate::replication::stream::PING;
@@ -30,6 +30,7 @@ pub fn cron(core: &mut Core) {
         core.replication.trim_backlog(scope, &core.env);
         core.replication.free_backlog_if_idle(&core.env, scope);
     }
+    count_traffic(core);
     // Any core may have freed the backlog of the process.
     core.update_recording();
     begin_due_full_sync(core, false);

@@ -1,26 +1,27 @@
 //! Sends the replication streams, of this core and of the process, to the replicas that are connected to this core.
+//!
+//! With several cores, that of the process is left to the replication thread (`process::sender`).
 
-use std::time::Instant;
-
+use commands::{Args, table};
 use config::{BufferLimit, Config};
+use runtime::executor;
 use runtime::log::{notice, routine_warning, warning};
-use runtime::{allocator, executor};
+use runtime::ring::ClientRing;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::held_replies::Source;
+use crate::client::subscriber_rules::log_reply_to_replica;
+use crate::connections::permissions::check_permissions;
+use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
-use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::replicas::ReplicaState;
-use crate::replication::{Replication, Scope, Stream, senders};
+use crate::replication::{Replication, Scope, answer_waits};
+use crate::telemetry::Traffic;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;
-
-/// The same for the stream of the process, which is copied while no other core can write to it.
-const COPY_BYTES: usize = 256 * 1024;
 
 /// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
 /// that far.
@@ -36,20 +37,11 @@ pub fn replica_output_limit(config: &Config) -> BufferLimit {
 #[inline]
 pub fn push_stream(core: &mut Core) {
     core.publish_journal();
-    let was_polling = core.replication.is_polling;
-    if was_polling || core.replication.must_serve_replicas(core.pause.is_on()) {
+    if core.replication.must_serve_replicas(core.pause.is_on()) {
         if std::mem::take(&mut core.replication.full_sync.is_requested) {
             begin_due_full_sync(core, true);
         }
         queue_replicas(core);
-        if !was_polling && core.replication.is_polling {
-            core.spawn(async |core| {
-                executor::sleep(senders::POLL).await;
-                let core = &mut *core.borrow_mut();
-                core.replication.is_polling = false;
-                core.replication.serves_process = true;
-            });
-        }
     }
     copy_borrowed(core);
 }
@@ -110,8 +102,6 @@ impl Replication {
             stream.replicas.take(core, index);
             stream.count_idle_from(env.steady_ms());
         });
-        // Replies may have waited for this sender.
-        self.serves_process |= scope == Scope::Process;
         // The task that sends a snapshot stops when no receiver is left.
         self.full_sync.wake();
         self.count_good_replicas(env);
@@ -137,14 +127,9 @@ impl Replication {
         })
     }
 
-    /// Notes that a send to the replica `client` completed. While it receives a snapshot, that shows that it is alive.
+    /// Notes that a send to the replica at `index` completed. While it receives a snapshot, that shows that it is alive.
     /// Later its acknowledgements do.
-    pub fn replica_send_done(&mut self, client: &Client, now_ms: u64) {
-        let index = client.index();
-        // A slow command may come before the next `fill_replica`.
-        if client.unsent() == 0 && self.scope_of(index) == Scope::Process {
-            self.change_replica(index, |it| it.attention.is_drained = it.stage == ReplicaState::Online);
-        }
+    pub fn replica_send_done(&mut self, index: u32, now_ms: u64) {
         if self.full_sync.is_busy {
             self.change_replica(index, |it| {
                 (it.stage == ReplicaState::Receiving).then(|| it.note_seen(now_ms))
@@ -188,60 +173,123 @@ fn queue_replicas(core: &mut Core) {
         replication.trim_backlog(Scope::Core, &core.env);
         replication.replicas().iter().for_each(|replica| core.clients.queue_flush(replica.index));
     }
-    let has_news = std::mem::take(&mut replication.has_process_news);
-    if std::mem::take(&mut replication.serves_process) || has_news || replication.is_polling {
-        let is_awaited = replication.process.clear_until().is_some();
-        queue_process_replicas(core, has_news, asks, is_awaited);
+    if std::mem::take(&mut replication.has_process_news) {
+        let is_urgent = asks || replication.process.clear_until().is_some();
+        announce_process_change(core, is_urgent);
     }
 }
 
-/// The same for the stream of the process, by the rules of `senders`. News that `is_urgent` does not wait for a poll.
-/// Nobody polls while every change `is_awaited` by replies.
-fn queue_process_replicas(core: &mut Core, has_news: bool, is_urgent: bool, is_awaited: bool) {
-    let (Replication { process, is_polling, core: core_index, .. }, now) =
-        (&mut core.replication, Instant::now());
-    process.with(|shared| {
-        shared.stream.trim(core.env.config().replication.repl_backlog_size);
-        let Stream { replicas, backlog, .. } = &mut shared.stream;
-        replicas.changes += u64::from(has_news);
-        let change = replicas.changes;
-        // A process that follows a master acknowledges no writes.
-        let has_replies = has_news && shared.source.is_none();
-        let may_begin_to_wait = has_replies && replicas.stalled.iter().all(|(other, _)| other != core_index);
-        for replica in replicas.connections_mut() {
-            let is_stuck = || core.mesh.pulses().is_late(replica.core, core.env.steady_ms());
-            if replica.core == *core_index {
-                replica.attention.look(now, !is_awaited, is_polling);
-                match replica.stage {
-                    ReplicaState::Dropped => core.clients.close(replica.index),
-                    _ => core.clients.queue_flush(replica.index),
-                }
-            } else if has_news && (replica.attention.note(change, now, is_stuck) || is_urgent) {
-                core.mesh.send(replica.core, || Message::ProcessStreamChanged);
+/// Tells those who serve the replicas of the process that its stream has changed. News that `is_urgent` does not wait for a poll.
+fn announce_process_change(core: &mut Core, is_urgent: bool) {
+    let (process, config, mut cores) = (&core.replication.process, core.env.config(), Cores::new());
+    let BufferLimit { hard_bytes, soft_bytes, .. } = replica_output_limit(config);
+    let event_fd = process.with(|shared| {
+        shared.stream.trim(config.replication.repl_backlog_size);
+        let (offset, mut is_lent) = (shared.offset(), false);
+        for replica in shared.stream.replicas.connections() {
+            let unsent = if replica.reads_backlog() { offset.saturating_sub(replica.cursor) } else { 0 };
+            let is_over_limit = [hard_bytes, soft_bytes].iter().any(|limit| (1..=unsent).contains(limit));
+            let needs_core =
+                !shared.sender.is_running() || is_over_limit || replica.stage == ReplicaState::Dropped;
+            cores.extend(needs_core.then_some(replica.core));
+            is_lent |= replica.traffic.is_some();
+        }
+        is_lent.then(|| shared.sender.note_change(is_urgent)).flatten()
+    });
+    event_fd.into_iter().for_each(executor::signal);
+    for other in distinct(cores) {
+        match other == core.env.index() {
+            true => queue_process_replicas(core),
+            false => core.replication.process.tell(core.env.process(), other),
+        }
+    }
+}
+
+/// Acts on what another thread has told this core of the replicas of the process.
+#[inline]
+pub fn take_news(core: &mut Core) {
+    if core.replication.process.take_news(core.env.index()) {
+        queue_process_replicas(core);
+        answer_waits(core);
+    }
+}
+
+/// Has the event loop look at the replicas of the process that this core has accepted.
+fn queue_process_replicas(core: &mut Core) {
+    core.replication.process.with(|shared| {
+        for replica in shared.stream.replicas.connections().filter(|it| it.core == core.env.index()) {
+            match replica.stage {
+                ReplicaState::Dropped => core.clients.close(replica.index),
+                _ => core.clients.queue_flush(replica.index),
             }
-            if let Some(sent) = backlog.as_ref().and_then(|backlog| senders::replace(replica, backlog, now)) {
-                core.telemetry.count_write(sent, true);
-                // Nothing tells this core when the socket has room for the rest.
-                *is_polling |= senders::limit(replica, now).is_some();
-            } else if may_begin_to_wait && senders::limit(replica, now).is_some() {
-                // It may only be asleep, if the core that had to wake it has stalled.
-                core.mesh.send(replica.core, || Message::ProcessStreamChanged);
-            }
-        }
-        let passed = replicas.iter().filter_map(|it| senders::limit(it, now)).min().unwrap_or(change);
-        core.held_replies.pass(Source::Senders, passed);
-        if has_replies {
-            core.held_replies.require(Source::Senders, change);
-        }
-        let stalled = &mut replicas.stalled;
-        stalled.retain(|(other, _)| other != core_index);
-        for (other, _) in stalled.extract_if(.., |(_, at)| passed > *at) {
-            core.mesh.send(other, || Message::ProcessStreamChanged);
-        }
-        if core.held_replies.waits_for(Source::Senders) {
-            allocator::shared(|| stalled.push((*core_index, passed)));
         }
     });
+}
+
+/// Counts what the replication thread has done for the replicas of this core.
+pub fn count_traffic(core: &mut Core) {
+    if !core.replication.process.is_used() {
+        return;
+    }
+    let (own, mut all) = (core.env.index(), Vec::new());
+    core.replication.process.with(|shared| {
+        let replicas = shared.stream.replicas.connections_mut().filter(|it| it.core == own);
+        all.extend(replicas.filter_map(|it| Some((it.index, std::mem::take(it.traffic.as_mut()?)))));
+    });
+    let replconf = table::find(b"replconf").expect("the table has REPLCONF");
+    for (index, traffic) in all {
+        let Some(mut client) = core.clients.take_at(index) else { continue };
+        core.telemetry.count_traffic(&traffic);
+        client.count_traffic(&traffic, core.env.steady_ms());
+        (0..traffic.commands).for_each(|_| _ = core.telemetry.count_call(&core.env, replconf, 0, false));
+        if traffic.commands > 0 {
+            client.set_last_command(Some(replconf));
+            // The thread knows no users.
+            if let Err(error) = check_permissions(core, &client, replconf, &Args::new(&[b"replconf"])) {
+                log_reply_to_replica(client.peer(), error);
+                client.shut();
+                core.clients.put_and_flush(client);
+                continue;
+            }
+        }
+        core.clients.put(client);
+    }
+}
+
+/// Sends its stream to the replica at `index`, or leaves that to the replication thread.
+pub fn serve_replica(core: &mut Core, ring: &mut ClientRing, index: u32) {
+    let own = core.env.index();
+    let (process, is_own) = (&core.replication.process, core.replication.scope_of(index) == Scope::Core);
+    if is_own || core.mesh.cores() == 1 {
+        return fill_replica(core, index);
+    }
+    let state =
+        process.with(|shared| shared.stream.replicas.find(own, index).map(|it| (it.stage, it.traffic)));
+    let Some(client) = core.clients.get_mut(index) else { return };
+    match state {
+        Some((_, Some(_))) => {
+            // A message for a subscriber would tear the stream, and would not be encrypted.
+            if client.has_to_send() {
+                client.shut();
+            }
+            count_traffic(core);
+        }
+        Some((ReplicaState::Online, None)) => match client.try_to_lend(ring) {
+            Some(Ok(connection)) => {
+                let event_fd = process.with(|shared| {
+                    shared.stream.replicas.get(own, index)?.traffic = Some(Traffic::default());
+                    shared.sender.lend(client.id(), connection)
+                });
+                event_fd.into_iter().for_each(executor::signal);
+            }
+            Some(Err(e)) => {
+                warning!("Unable to send the replication stream to replica {}: {e}", client.peer());
+                client.shut();
+            }
+            None => {}
+        },
+        _ => {}
+    }
 }
 
 /// Copies a slice of the large values that the backlog only refers to.
@@ -255,7 +303,7 @@ fn copy_borrowed(core: &mut Core) {
 }
 
 /// Puts the next part of its stream into the output of the replica at `index`, once everything before was sent.
-pub fn fill_replica(core: &mut Core, index: u32) {
+pub(super) fn fill_replica(core: &mut Core, index: u32) {
     let is_ready = |client: &&mut Client| !client.is_sending() && client.unsent() == 0;
     let Some(output) = core.clients.get_mut(index).filter(is_ready).map(Client::reply_mut) else {
         return;
@@ -271,14 +319,13 @@ pub fn fill_replica(core: &mut Core, index: u32) {
         if !backlog.holds(replica.cursor) {
             return;
         }
-        let is_own = scope == Scope::Core;
-        for (bytes, block) in backlog.read(replica.cursor, if is_own { SEND_BYTES } else { COPY_BYTES }) {
-            match block.filter(|_| is_own) {
+        for (bytes, block) in backlog.read(replica.cursor, SEND_BYTES) {
+            // The memory of the stream of the process counts on no core.
+            match block.filter(|_| scope == Scope::Core) {
                 Some(block) => output.shared(block.slice_ref(bytes)),
                 None => output.raw(bytes),
             }
         }
         replica.cursor += output.len() as u64;
-        replica.attention.is_drained = output.is_empty();
     });
 }

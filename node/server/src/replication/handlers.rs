@@ -9,10 +9,9 @@ use crate::core::Core;
 use crate::group::{self, handlers::IN_GROUP};
 use crate::ingress::follow;
 use crate::replication::OTHER_MASTER;
-use crate::replication::accept::{accept_replica, take_acknowledgement};
+use crate::replication::accept::{accept_replica, hear_replica, split_options};
 use crate::replication::info::role_report;
 use crate::replication::process::{Address, FailoverPlan, Shared, has_replica_core, has_slots};
-use crate::replication::replicas::Readiness;
 use crate::replication::waits::{WAITAOF_WITHOUT_LOG, WaitKind, answer_waits, wait_for_replicas};
 
 const NO_REPLICAOF: Error = Error::new("ERR REPLICAOF not allowed in cluster mode.");
@@ -119,36 +118,14 @@ pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 
 /// REPLCONF option value [option value ...]
 pub fn replconf(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
-    let args = call.args;
-    if args.len().is_multiple_of(2) {
-        return Err(error::SYNTAX);
+    if call.client.is_replica() {
+        return hear_replica(core, call.client, call.args).map(|()| answer_waits(core));
     }
-    let offset =
-        |at: usize| args.get(at).and_then(|text| parse_integer(text)).and_then(|n| u64::try_from(n).ok());
-    for at in (1..args.len()).step_by(2) {
-        match &args[at].to_ascii_lowercase()[..] {
-            // REPLCONF ACK offset [FACK offset] [SYNCHRONOUS 1 | AWAITS-AOF 1]
-            b"ack" => {
-                if let Some(acked) = offset(at + 1).filter(|_| call.client.is_replica()) {
-                    let synced = offset(at + 3).filter(|_| args.is(at + 2, "fack"));
-                    take_acknowledgement(
-                        core,
-                        call.client,
-                        acked,
-                        synced,
-                        Readiness::of_option(args[args.len() - 2]),
-                    );
-                    answer_waits(core);
-                }
-                return Ok(());
-            }
-            // Only a master sends GETACK, and the stream of a master is executed in `replication::apply`, not
-            // here.
-            b"getack" => return Ok(()),
-            option => core.replication.configure_replica(&core.env, call.client, option, args[at + 1])?,
-        }
+    let (options, end) = split_options(call.args)?;
+    for pair in options.chunks(2) {
+        core.replication.configure_replica(&core.env, call.client, &pair[0].to_ascii_lowercase(), pair[1])?;
     }
-    if !call.client.is_replica() {
+    if end.is_empty() {
         call.client.reply_mut().ok();
     }
     Ok(())

@@ -7,7 +7,6 @@
 //!   replicas of the ingress there is one of the whole process (`process`). The files for both take a [`Scope`].
 //! - `accept`: answers the handshake of a replica.
 //! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
-//! - `senders`: keeps writes from being acknowledged while the core that must send them is busy.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
 //! - `synchronous`: makes every reply wait for the in-sync replicas. Without it, `stalls` holds them after a stall.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
@@ -39,7 +38,6 @@ mod overruled;
 pub mod process;
 mod replicas;
 mod role;
-mod senders;
 mod stalls;
 mod stream;
 mod synchronous;
@@ -61,7 +59,7 @@ pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use demotions::OTHER_MASTER;
-pub use feed::{fill_replica, push_stream, replica_output_limit};
+pub use feed::{count_traffic, push_stream, replica_output_limit, serve_replica, take_news};
 pub use overruled::keep_copy_if_due;
 pub use replicas::{KEEPS_FILES, MEMBER_CAPABILITY, PROCESS_CAPABILITY};
 use replication::Id;
@@ -107,12 +105,8 @@ pub struct Replication {
     warned_of_sentinel: bool,
     /// The stream of this core grew since the replicas were last served.
     has_new_data: bool,
-    /// This core has changed the stream of the process, and must tell the cores that have its replicas.
+    /// This core has changed the stream of the process, and must tell those who serve its replicas.
     has_process_news: bool,
-    /// Replicas of the process that are connected to this core may have something to get.
-    serves_process: bool,
-    /// This core looks at the stream of the process in every iteration, until a timer ends that; see `senders`.
-    is_polling: bool,
     /// A client waits for acknowledgements, so the replicas must be asked for them.
     ack_requested: bool,
     /// The memory of the snapshot that this core is loading.
@@ -165,8 +159,6 @@ impl Replication {
             warned_of_sentinel: false,
             has_new_data: false,
             has_process_news: false,
-            serves_process: false,
-            is_polling: false,
             ack_requested: false,
             staged_bytes: 0,
             syncs_at_reset: [0; 3],

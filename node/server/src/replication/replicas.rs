@@ -5,7 +5,7 @@ use base::probe::{self, Mark};
 use cluster::Cluster;
 
 use crate::client::connection::Client;
-use crate::replication::senders::Attention;
+use crate::telemetry::Traffic;
 
 /// For each replica, the offset that it has applied and the one that it has fsynced, each with the number of replicas that have.
 pub(super) type Levels = Vec<[(u64, usize); 2]>;
@@ -112,7 +112,8 @@ pub struct Replica {
     pub(super) filter: Filter,
     /// Offset of the next byte to send to it.
     pub(super) cursor: u64,
-    pub(super) attention: Attention,
+    /// Set once the replication thread has its connection: what its core has yet to count.
+    pub(super) traffic: Option<Traffic>,
     /// The offset it has applied. Until it says so, it may lack even the writes at offset 0, which came before the backlog.
     acked: Option<u64>,
     /// The offset up to which it has fsynced.
@@ -244,10 +245,6 @@ pub struct Replicas {
     all: Vec<Replica>,
     /// Replicas online and not lagging (`min-replicas-to-write`), counted once a second.
     good: u32,
-    /// The number of changes of the stream of the process; see `senders`.
-    pub(super) changes: u64,
-    /// The cores whose replies wait for a sender, each with the last change that it may acknowledge.
-    pub(super) stalled: Vec<(u16, u64)>,
 }
 
 impl Replicas {
@@ -316,6 +313,11 @@ impl Replicas {
     /// See [`Replicas::find`].
     pub fn get(&mut self, core: u16, index: u32) -> Option<&mut Replica> {
         self.all.iter_mut().find(|replica| (replica.core, replica.index) == (core, index))
+    }
+
+    /// The replica whose client has this `id`.
+    pub(super) fn with_id(&mut self, id: u64) -> Option<&mut Replica> {
+        self.all.iter_mut().find(|replica| replica.id == id)
     }
 
     /// Adds a replica that has done its handshake.

@@ -311,7 +311,6 @@ impl Replication {
     pub fn must_serve_replicas(&self, is_paused: bool) -> bool {
         self.has_new_data
             || self.has_process_news
-            || self.serves_process
             || self.ack_requested && !is_paused
             || self.full_sync.is_requested
     }

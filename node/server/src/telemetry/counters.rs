@@ -192,3 +192,42 @@ impl Telemetry {
         self.latency.observe(event, elapsed, env.config().insight.latency_monitor_threshold, env.now_ms());
     }
 }
+
+/// What the replication thread has done on the connection of a replica.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Traffic {
+    pub reads: u64,
+    pub writes: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+    pub commands: u64,
+}
+
+impl Traffic {
+    pub fn count_read(&mut self, bytes: usize) {
+        self.add(Traffic { reads: 1, bytes_in: bytes as u64, ..Traffic::default() });
+    }
+
+    pub fn count_write(&mut self, bytes: usize) {
+        self.add(Traffic { writes: 1, bytes_out: bytes as u64, ..Traffic::default() });
+    }
+
+    pub fn add(&mut self, more: Traffic) {
+        self.reads += more.reads;
+        self.writes += more.writes;
+        self.bytes_in += more.bytes_in;
+        self.bytes_out += more.bytes_out;
+        self.commands += more.commands;
+    }
+}
+
+impl Telemetry {
+    /// Counts the reads and writes of `traffic`.
+    pub fn count_traffic(&mut self, traffic: &Traffic) {
+        self.stats.reads += traffic.reads;
+        self.stats.writes += traffic.writes;
+        self.stats.net_input_bytes += traffic.bytes_in;
+        self.stats.net_output_bytes += traffic.bytes_out;
+        self.stats.net_repl_output_bytes += traffic.bytes_out;
+    }
+}

@@ -34,6 +34,7 @@ use config::{Config, SlotBalance};
 use runtime::clock::CommandTimer;
 
 use crate::telemetry::commandlog::CommandLog;
+pub use crate::telemetry::counters::Traffic;
 pub use crate::telemetry::fields::{Fields, shown_host, write_field};
 use crate::telemetry::hotkeys::Hotkeys;
 use crate::telemetry::latency::Latency;

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use kit::{Client, Process, Value, free_ports, ringmaster, standalone_peer, wait_until};
 
 use crate::one_server::expect;
+use crate::replication::sender::core_of_replica;
 use crate::tls::TestAuthority;
 
 const LAYOUT: &str = "--cluster-layout replicated";
@@ -352,6 +353,24 @@ fn a_master_follows_a_member_that_was_elected_before_others_heard_of_its_removal
     replica.await_lead();
     master.process.thaw();
     master.await_info(&["group_role:replica", "group_state:ok"]);
+}
+
+#[test]
+fn synchronous_writes_do_not_wait_for_the_core_that_has_accepted_the_replica() {
+    let [master, replica, _witness] = trio_with_cores(3, "--enable-debug-command yes");
+    let mut admin = login(master.ingress);
+    // The first core runs the group, and the last has the key.
+    while core_of_replica(&mut admin) != 1 {
+        expect(&mut admin, "CLIENT KILL TYPE replica;INCR a", ":");
+    }
+    expect(&mut admin, "SET a 0", "+OK");
+    let mut copy = login(replica.ingress);
+    expect(&mut copy, "READONLY;GET a", "0");
+    let (mut sleeper, mut writer) = (login(master.process.port + 1), login(master.process.port + 2));
+    sleeper.send(b"DEBUG LOG stalls\r\nDEBUG SLEEP 1000\r\n");
+    master.await_log("LOG: stalls");
+    (1..=100).for_each(|count| expect(&mut writer, "INCR a", &format!(":{count}")));
+    expect(&mut copy, "GET a", "100");
 }
 
 #[test]

@@ -6,9 +6,8 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
-use std::io;
 use std::rc::Rc;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -47,23 +46,13 @@ pub fn start(
     ids: Vec<NodeId>,
     subscribers: Subscribers,
 ) -> Result<(), String> {
-    let (report, reports) = mpsc::channel();
-    let main = move || {
-        let ring = executor::event_fd()
-            .and_then(|fd| executor::init(&fd))
-            .and_then(|()| ClientRing::new(Api::Epoll));
-        match ring {
-            Ok(ring) => {
-                let _ = report.send(Ok(()));
-                executor::spawn_local(serve(process, mail, ids, subscribers));
-                run_tasks(ring);
-            }
-            Err(e) => drop(report.send(Err(e))),
-        }
+    let prepare = move || {
+        executor::init(&executor::event_fd()?)?;
+        executor::spawn_local(serve(process, mail, ids, subscribers));
+        ClientRing::new(Api::Epoll)
     };
-    let started =
-        executor::spawn("bus", None, main).and_then(|_| reports.recv().map_err(io::Error::other)?);
-    started.map_err(|e| format!("The thread of the cluster bus did not start: {e}"))
+    executor::spawn_prepared("bus", prepare, run_tasks)
+        .map_err(|e| format!("The thread of the cluster bus did not start: {e}"))
 }
 
 /// Runs until the process ends.

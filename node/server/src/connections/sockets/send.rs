@@ -50,7 +50,7 @@ fn sent(core: &mut Core, ring: &mut ClientRing, token: Token, result: i32) {
     clients.count_sent_pushes(&mut client);
     clients.wake_partner(&client);
     if client.is_replica() {
-        core.replication.replica_send_done(&client, core.env.steady_ms());
+        core.replication.replica_send_done(client.index(), core.env.steady_ms());
     }
     // There may be more to do: replies written meanwhile, or closing the connection after the last byte.
     if client.is_replica() || client.has_to_send() || !client.is_open() {
@@ -124,7 +124,7 @@ impl Flusher {
         }
         check_output(core, index);
         if is_replica {
-            replication::fill_replica(core, index);
+            replication::serve_replica(core, ring, index);
         }
         let now_ms = core.env.steady_ms();
         let Core { blocked, clients, held_replies, scheduler, .. } = core;

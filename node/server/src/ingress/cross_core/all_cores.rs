@@ -118,6 +118,7 @@ fn report_of_all_cores(
     let (db, words): (_, &[&[u8]]) = (client.db(), args);
     let parts = core.on_cores(&core.sibling_cores(), |core| {
         let (args, client) = (&Args::new(words), None);
+        crate::replication::count_traffic(core);
         Parcel::new(|| {
             CoreReport::collect(core, ReportRequest { command, args, db, client, of_process: true })
         })

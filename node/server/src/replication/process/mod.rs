@@ -1,16 +1,16 @@
 //! The process as one master or one replica, for the clients of the ingress.
 //!
-//! All cores write to one [`Stream`], under a lock; `propagation::journal` says when. A replica stays connected to the
-//! core that has accepted it, and that core sends it the stream. `snapshot` joins the keys of all cores for a full
-//! synchronization.
+//! All cores write to one [`Stream`], under a lock; `propagation::journal` says when. The core that has accepted a replica
+//! sends it the keys of all cores (`snapshot`). The stream then comes from a thread of its own (`sender`).
 //!
 //! A process that follows a master (`ingress::follow`) writes nothing of its own. It appends what it has applied, so that
 //! its replicas, and the process itself after a promotion, continue the same stream.
 
 mod points;
+pub mod sender;
 pub mod snapshot;
 
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -25,6 +25,7 @@ use runtime::log::notice;
 use socket2::Socket;
 use store::DbIndex;
 
+use crate::process::Process;
 use crate::propagation::batch::DatabaseSpan;
 use crate::propagation::journal::{Journal, Journals};
 use crate::replication::demotions::Demotions;
@@ -137,6 +138,7 @@ impl Failover {
 pub struct Shared {
     pub(super) stream: Stream,
     points: points::Points,
+    pub(super) sender: sender::Sender,
     pub(super) source: Option<Source>,
     pub(super) failover: Option<Failover>,
     /// The offset behind the last write. What follows only serves the stream itself.
@@ -164,7 +166,13 @@ pub struct ProcessReplication {
     clear_until: AtomicU64,
     too_few_since: AtomicU64,
     demotions: Demotions,
+    news: Box<[News]>,
 }
+
+/// Set for a core when a replica has acknowledged something that it waits for, or one of its own needs it.
+#[derive(Default)]
+#[repr(align(128))]
+struct News(AtomicBool);
 
 impl ProcessReplication {
     /// For a process that starts with `config`.
@@ -185,9 +193,11 @@ impl ProcessReplication {
             clear_until: AtomicU64::new(u64::MAX),
             too_few_since: AtomicU64::new(0),
             demotions: Demotions::new(cores),
+            news: (0..cores).map(|_| News::default()).collect(),
             shared: Mutex::new(Shared {
                 stream,
                 points: points::Points::new(cores),
+                sender: sender::Sender::default(),
                 source,
                 failover: None,
                 end_of_writes: 0,
@@ -224,6 +234,20 @@ impl ProcessReplication {
         flag(&self.has_backlog, stream.backlog.is_some());
         flag(&self.is_link_up, source.as_ref().is_some_and(|source| source.master.link.is_up()));
         set(&self.backlog_memory, stream.memory().next_multiple_of(MEMORY_STEP));
+    }
+
+    /// Has `core` look at the replicas of the process. Any thread may call this, outside the lock.
+    pub(super) fn tell(&self, process: &Process, core: u16) {
+        if !self.news[usize::from(core)].0.swap(true, SeqCst) {
+            process.wake_core(core);
+        }
+    }
+
+    /// Whether `core` was told that since the last call.
+    #[inline]
+    pub(super) fn take_news(&self, core: u16) -> bool {
+        let News(is_set) = &self.news[usize::from(core)];
+        is_set.load(Acquire) && is_set.swap(false, SeqCst)
     }
 
     /// Whether the process has a master or replicas, or has had replicas within `repl-backlog-ttl`.
@@ -310,8 +334,9 @@ impl Shared {
         }
     }
 
-    /// The cores that must hear of an acknowledgement.
-    pub(super) fn take_waiting_cores(&mut self) -> impl Iterator<Item = u16> {
+    /// After an acknowledgement: ends the rounds that it confirms, and returns the cores that must hear of it.
+    pub(super) fn take_waiting_cores(&mut self, now_ms: u64) -> impl Iterator<Item = u16> {
+        self.confirm(now_ms);
         self.waiting_cores.drain(..)
     }
 
@@ -494,7 +519,6 @@ impl Replication {
         if journal.take_break() {
             self.break_process_history();
         }
-        // It is news even if the records wait for a sibling: their replies must not leave while a sender is stuck.
         let core = self.core;
         self.change_process(|shared| {
             let mut digest = shared.points.digest;
@@ -523,10 +547,5 @@ impl Replication {
 
     pub fn add_staged_bytes(&mut self, bytes: isize) {
         self.staged_bytes += bytes;
-    }
-
-    /// Another core has changed the stream of the process, or has got an acknowledgement.
-    pub fn note_process_change(&mut self) {
-        self.serves_process = true;
     }
 }

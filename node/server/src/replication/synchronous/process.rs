@@ -164,13 +164,6 @@ impl Shared {
         })
     }
 
-    /// Keeps a replica in the set while the core that has its connection `is_late`.
-    pub fn excuse_replicas(&mut self, mut is_late: impl FnMut(u16) -> bool) {
-        if self.stream.replicas.iter().any(|replica| replica.is_member && is_late(replica.core)) {
-            self.confirmation.iter_mut().for_each(|state| state.rounds.excuse());
-        }
-    }
-
     /// Updates the in-sync set, and the replicas that rounds wait for. Returns whether that may decide about replies.
     pub fn review_members(&mut self, leader: Leader<'_>, config: &Config, now: u64) -> bool {
         let Leader { cluster, joining, is_saved, last_acked } = leader;

@@ -100,11 +100,6 @@ impl Rounds {
         Some(last.mark)
     }
 
-    /// Counts the time of the pending rounds from now on, because no replica is to blame for it.
-    pub(super) fn excuse(&mut self) {
-        self.pending.iter_mut().for_each(|round| round.began = self.running_ms);
-    }
-
     pub(super) fn is_pending(&self) -> bool {
         !self.pending.is_empty()
     }
