@@ -48,7 +48,7 @@ pub use self::aof::resume::{record_applied, renew_offset, restore_position};
 pub use self::aof::rewrite::{
     begin_due_aof_rewrite, replace_aofs, request_aof_rewrite, restart_aof, retry_aof, set_aof_enabled,
 };
-pub use self::aof::stand_in::sync_for_stalled_cores;
+pub use self::aof::stalled::sync_for_stalled_cores;
 pub use self::aof::{Aof, State as AofState};
 pub use self::rdb::files::{pause_after_key, rdb_file, temporary_path, write_temporary};
 pub use self::rdb::gather::reconcile_slots;

@@ -7,7 +7,7 @@
 //! - `writer`: the file that commands are appended to.
 //! - `commit`: writes what was appended at the end of an event loop iteration, and starts fsyncs.
 //! - `links`, `order`, `progress`, `barrier`: tie the AOFs of several cores together while the process runs.
-//! - `stand_in`: syncs the AOF of a stalled sibling.
+//! - `stalled`: syncs the AOF of a stalled sibling.
 //! - `resume`: the replication offset at which the files end.
 //! - `tail`: cuts off the end of a file.
 //! - `rewrite`: replaces the files with a new base file, and turns the AOF on and off.
@@ -31,7 +31,7 @@ mod replay;
 pub(super) mod resume;
 pub(super) mod rewrite;
 mod rewrite_state;
-pub(super) mod stand_in;
+pub(super) mod stalled;
 pub(super) mod tail;
 pub(super) mod writer;
 

@@ -29,7 +29,7 @@ pub(super) struct Board {
     pub(super) appended: AtomicU64,
     pub(super) written: AtomicU64,
     pub(super) synced: AtomicU64,
-    /// The written position at which a sibling has last begun an fsync for it (`stand_in`).
+    /// The written position at which a sibling has last begun an fsync for it (`stalled`).
     pub(super) synced_by_sibling: AtomicU64,
     pub(super) settled: AtomicU64,
     /// One more than the position that no crash can take away, or 0 while the AOF is not on.
