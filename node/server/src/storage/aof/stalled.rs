@@ -7,7 +7,6 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use base::probe::{self, Mark};
 use config::{AppendFsync, reason};
-use recovery::{entries, name_of};
 use runtime::executor::File;
 use runtime::log::warning;
 
@@ -36,20 +35,22 @@ pub fn sync_for_stalled_cores(core: &mut Core) {
             probe::mark(Mark::SiblingSyncsStalledAof);
             let home = folders::folder(core.env.config(), &core.env.process().cores()[usize::from(index)]);
             let folder = core.aof.folder.in_home(&home);
-            core.spawn(move |_| sync_files(folder));
+            core.spawn(move |_| sync_last_file(folder));
         }
     }
 }
 
-async fn sync_files(folder: Folder) {
-    let paths = entries(&folder.path("")).filter(|path| name_of(path).ends_with(".incr.aof"));
-    for path in Vec::from_iter(paths) {
-        if let Ok(file) = File::open(&path)
-            && let Err(e) = file.sync().await
-        {
-            warning!("Fail to fsync the AOF file {}: {}", path.display(), reason(&e));
-            // Linux reports the failure to each open file, so also to the core, unless the process ends before its next fsync.
-            let _ = std::fs::File::create(folder.failed_sync_mark());
-        }
+/// Only the last file of a manifest can have unsynced writes.
+async fn sync_last_file(folder: Folder) {
+    let Ok(manifest) = folder.load_manifest().inspect_err(|message| warning!("{message}")) else { return };
+    let Some(path) = manifest.incremental().last().map(|file| folder.path(&file.name)) else { return };
+    let file = match File::open(&path) {
+        Ok(file) => file,
+        Err(e) => return warning!("Can't open the append-only file {}: {}", path.display(), reason(&e)),
+    };
+    if let Err(e) = file.sync().await {
+        warning!("Fail to fsync the AOF file {}: {}", path.display(), reason(&e));
+        // Linux reports the failure to each open file, so also to the core, unless the process ends before its next fsync.
+        let _ = std::fs::File::create(folder.failed_sync_mark());
     }
 }
