@@ -314,6 +314,15 @@ fn base_files_of_commands_with_a_checksum() {
 }
 
 #[test]
+fn base_files_of_commands_that_name_their_core() {
+    let server =
+        open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/named-commands", &["--appendonly", "yes"]);
+    for (core, line) in [(0, "GET b"), (1, "GET a")] {
+        assert_eq!(Client::connect_when_ok(server.port + core).line(line).text(), "named");
+    }
+}
+
+#[test]
 fn logs_with_numbered_writes() {
     let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/numbers", &["--appendonly", "yes"]);
     for (core, line) in [(0, "GET b"), (1, "GET a")] {
