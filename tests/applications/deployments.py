@@ -21,7 +21,7 @@ TAGS = [next(tag for tag in map("{{t{}}}".format, itertools.count()) if slot_of(
 def make_certificates(folder, hosts):
     names = ",".join(f"IP:{ip}" for ip in ["127.0.0.1", *(host.ip for host in hosts)])
     new = "openssl req -x509 -newkey rsa:2048 -nodes"
-    lines = [f"{new} -subj /CN=authority -keyout ca.key -out ca.crt",
+    lines = [f"{new} -subj /CN=authority -addext keyUsage=keyCertSign -keyout ca.key -out ca.crt",
              f"{new} -subj /CN=server -keyout server.key -out server.crt -CA ca.crt -CAkey ca.key -addext subjectAltName={names} "
              "-addext basicConstraints=CA:FALSE"]
     if shutil.which("keytool"):

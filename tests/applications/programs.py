@@ -35,10 +35,10 @@ def build(libraries):
     BUILT.mkdir(parents=True, exist_ok=True)
     if set(libraries) - {*GO, *PHP}:
         pom, jars, sources = HERE / "java/pom.xml", BUILT / "classpath", list(HERE.glob("java/*.java"))
-        make(jars, [pom], "mvn", "-q", "-B", "-f", pom, "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath",
+        make(jars, [pom], "mvn", "-q", "-B", "-f", pom, "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:build-classpath",
              f"-Dmdep.outputFile={jars}", env=os.environ | {"MAVEN_OPTS": JVM})
-        make(BUILT / "compiled", [jars, *sources], "javac", *(f"-J{word}" for word in JVM.split()), "-proc:none", "-cp", jars.read_text(),
-             "-d", BUILT, *sources)
+        make(BUILT / "compiled", [jars, *sources], "javac", *(f"-J{word}" for word in JVM.split()), "--release", "25", "-proc:none",
+             "-cp", jars.read_text(), "-d", BUILT, *sources)
     if set(libraries) & {*GO}:
         make(BUILT / "go", list(HERE.glob("go/*")), "go", "build", "-o", BUILT / "go", cwd=HERE / "go", env=os.environ | {"CGO_ENABLED": "0"})
     if set(libraries) & {*PHP}:

@@ -12,7 +12,7 @@ from typing import Callable
 HERE = Path(__file__).resolve().parent
 # The runs are too short to gain from the optimizing compiler.
 JVM = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
-MAVEN_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1"
+MAVEN_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 # Only tests that are left out use these.
 UNNEEDED = "micrometer-tracing-integration-test|jmockit|fory-core|jackson-dataformat-(ion|avro)"
 
