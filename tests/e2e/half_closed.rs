@@ -4,13 +4,11 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::os::unix::net::UnixStream;
-use std::sync::Arc;
 use std::time::Duration;
 
 use kit::{Client, Value, free_ports, ringmaster, standalone_peer, wait_until};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::ClientConnection;
+use rustls::pki_types::ServerName;
 
 use crate::tls::TestAuthority;
 
@@ -108,9 +106,7 @@ fn replies_of_siblings_arrive() {
 fn the_same_over_tls() {
     let paper = TestAuthority::new();
     let (_server, port) = paper.server(1, &["--tls-auth-clients", "no"]);
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(paper.path("ca.crt")).unwrap()).unwrap();
-    let config = Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth());
+    let config = paper.client_config();
     let mut session = ClientConnection::new(config, ServerName::try_from("localhost").unwrap()).unwrap();
     let mut socket = connect(port);
     session.complete_io(&mut socket).unwrap();

@@ -27,8 +27,7 @@ fn the_cluster_is_the_same_after_a_restart() {
     let mut client = Client::connect(server.port);
     let id = client.line("CLUSTER MYID");
     assert!(server.end());
-    let binary = std::env::current_exe().unwrap();
-    let binary = binary.parent().unwrap().parent().unwrap().join("ringmaster");
+    let binary = kit::binary("ringmaster");
     let dir = server.folder.display().to_string();
     let port = server.port.to_string();
     let fewer =
@@ -168,8 +167,7 @@ fn all_masters_know_each_other(port: u16, cores: u16) {
 #[test]
 fn a_port_in_use_is_one_clear_sentence() {
     let server = ringmaster(1, &[]);
-    let binary = std::env::current_exe().unwrap();
-    let binary = binary.parent().unwrap().parent().unwrap().join("ringmaster");
+    let binary = kit::binary("ringmaster");
     let folder = server.folder.join("second");
     fs::create_dir(&folder).unwrap();
     let second =
@@ -181,8 +179,7 @@ fn a_port_in_use_is_one_clear_sentence() {
 
 #[test]
 fn an_unknown_directive_is_named_with_its_line() {
-    let binary = std::env::current_exe().unwrap();
-    let binary = binary.parent().unwrap().parent().unwrap().join("ringmaster");
+    let binary = kit::binary("ringmaster");
     let file = std::env::temp_dir().join(format!("ringmaster-test-{}.conf", std::process::id()));
     fs::write(&file, "port 7000\nno-such-thing 1\n").unwrap();
     let output = Command::new(binary).arg(&file).output().unwrap();

@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use kit::{Client, Process, Value, answers, free_ports, ringmaster, run, wait_until};
 use pkcs8::{LineEnding, PrivateKeyInfoRef, SecretDocument};
-use rcgen::{BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, Certificate, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose,
+};
 
 /// A certificate authority and its certificates as files, in a folder that is deleted when this value is dropped.
 pub struct TestAuthority {
@@ -30,6 +32,8 @@ impl TestAuthority {
         let mut params = CertificateParams::new(vec![]).expect("no name is wrong");
         params.distinguished_name.push(DnType::CommonName, format!("authority of {}", folder.display()));
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        // Python's default context insists on this extension, and on the authority's key identifier in what it signs.
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         let key = KeyPair::generate().expect("a key");
         let authority = CertifiedIssuer::self_signed(params, key).expect("a certificate");
         let paper = TestAuthority { folder, authority };
@@ -42,7 +46,8 @@ impl TestAuthority {
     pub fn sign(&self, name: &str) -> Certificate {
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
         let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(names).expect("good names");
+        let mut params = CertificateParams::new(names).expect("good names");
+        params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
         self.write(&format!("{name}.crt"), &certificate.pem());
         self.write(&format!("{name}.key"), &key.serialize_pem());
@@ -250,7 +255,7 @@ fn noise_on_the_tls_port_harms_nobody() {
 #[test]
 fn settings_that_do_not_fit_are_one_sentence() {
     let paper = TestAuthority::new();
-    let binary = std::env::current_exe().expect("a path").with_file_name("../ringmaster");
+    let binary = kit::binary("ringmaster");
     let start = |more: &[&str]| {
         let port = free_ports(2).to_string();
         let base = ["--port", "0", "--tls-port", &port, "--dir", paper.folder.to_str().expect("a path")];

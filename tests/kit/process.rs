@@ -71,8 +71,9 @@ fn is_free(port: u16) -> bool {
 /// The path of one of the project's binaries. It must be newer than its sources.
 pub fn binary(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
-    let binary = test.parent().and_then(Path::parent).expect("target/debug/deps").join(name);
-    assert!(binary.exists(), "{} is missing: run tests/run, or cargo build", binary.display());
+    // How deep Cargo puts a test below the programs is not specified.
+    let found = test.ancestors().map(|folder| folder.join(name)).find(|path| path.is_file());
+    let binary = found.unwrap_or_else(|| panic!("{name} is missing: run tests/run, or cargo build"));
     // Once per run, so that a file may be edited while the tests run.
     static CHECKED: Mutex<BTreeMap<PathBuf, Option<PathBuf>>> = Mutex::new(BTreeMap::new());
     let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,6 @@
 # From the top of the repository:
 #   docker build -f tuning/containers/Dockerfile --build-arg RINGMASTER_COMMIT=$(git rev-parse HEAD) -t ringmaster .
-FROM rust:1-bookworm AS build
+FROM rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 # The copy has no .git, from which the programs would take their commit.

@@ -26,7 +26,7 @@ impl Password {
             return None;
         }
         let mut hash = [0; HEX_LEN / 2];
-        for (byte, pair) in hash.iter_mut().zip(hex.chunks_exact(2)) {
+        for (byte, pair) in hash.iter_mut().zip(hex.as_chunks::<2>().0.iter()) {
             *byte = digit(pair[0])? << 4 | digit(pair[1])?;
         }
         Some(Password(hash))

@@ -255,7 +255,7 @@ fn parse_line(line: &[u8]) -> Result<Entry, &'static str> {
         return Err(INVALID);
     }
     let (mut name, mut seq, mut kind) = (None, None, None);
-    for pair in words.chunks_exact(2) {
+    for pair in words.as_chunks::<2>().0 {
         let value = std::str::from_utf8(&pair[1]).map_err(|_| INVALID)?;
         match pair[0].to_ascii_lowercase().as_slice() {
             b"file" if value.contains('/') => return Err("File can't be a path, just a filename"),

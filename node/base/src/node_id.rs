@@ -27,7 +27,7 @@ impl NodeId {
     pub fn from_random(random: [u8; NODE_ID_LEN / 2]) -> NodeId {
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut text = [0; NODE_ID_LEN];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(random) {
+        for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(random) {
             pair[0] = DIGITS[usize::from(byte >> 4)];
             pair[1] = DIGITS[usize::from(byte & 15)];
         }

@@ -499,6 +499,11 @@ pub fn install(on_mark: fn(Mark), small_limits: bool) {
     assert!(PROBE.set(Probe { on_mark, small_limits }).is_ok(), "a probe is already installed");
 }
 
+/// Whether this is the simulator.
+pub fn is_installed() -> bool {
+    PROBE.get().is_some()
+}
+
 /// Reports that a rare branch was taken.
 #[cold]
 pub fn mark(mark: Mark) {

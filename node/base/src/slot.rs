@@ -91,8 +91,8 @@ const fn tables() -> [[u16; 256]; SLICE] {
 #[inline]
 fn crc(bytes: &[u8]) -> u16 {
     let mut crc = 0u16;
-    let mut slices = bytes.chunks_exact(SLICE);
-    for slice in &mut slices {
+    let (slices, rest) = bytes.as_chunks::<SLICE>();
+    for slice in slices {
         let first = usize::from(slice[0] ^ (crc >> 8) as u8);
         let second = usize::from(slice[1] ^ crc as u8);
         crc = TABLES[7][first] ^ TABLES[6][second];
@@ -100,7 +100,7 @@ fn crc(bytes: &[u8]) -> u16 {
             crc ^= TABLES[table][usize::from(*byte)];
         }
     }
-    for byte in slices.remainder() {
+    for byte in rest {
         crc = crc << 8 ^ TABLES[0][usize::from((crc >> 8) as u8 ^ byte)];
     }
     crc

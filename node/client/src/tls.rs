@@ -36,6 +36,7 @@ pub struct TlsOptions<'a> {
 impl Tls {
     /// Reads the files. The error is one line for the user.
     pub fn read(papers: TlsOptions<'_>) -> Result<Tls, String> {
+        #[expect(deprecated, reason = "ring has no post-quantum key exchange; see ARCHITECTURE.md")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()

@@ -181,9 +181,6 @@ fn each_slot(words: &[&str]) -> Result<Vec<(Slot, Slot)>, CommandError> {
 }
 
 fn ranges(name: &'static str, words: &[&str]) -> Result<Vec<(Slot, Slot)>, CommandError> {
-    let pairs = words.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return Err(CommandError::Arity(name));
-    }
-    pairs.map(|pair| Ok((slot(pair[0])?, slot(pair[1])?))).collect()
+    let (pairs, []) = words.as_chunks() else { return Err(CommandError::Arity(name)) };
+    pairs.iter().map(|[first, last]| Ok((slot(first)?, slot(last)?))).collect()
 }

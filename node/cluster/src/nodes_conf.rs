@@ -262,11 +262,8 @@ fn write_aux_fields(text: &mut String, node: &Node, tls: bool) {
 impl Parsed {
     /// Parses `vars NAME VALUE ...`. Unknown names are skipped, as in Redis.
     fn vars(&mut self, words: &[&str]) -> Result<(), String> {
-        let pairs = words[1..].chunks_exact(2);
-        if !pairs.remainder().is_empty() {
-            return Err("a variable has no value".into());
-        }
-        for (name, value) in pairs.map(|pair| (pair[0], pair[1])) {
+        let (pairs, []) = words[1..].as_chunks() else { return Err("a variable has no value".into()) };
+        for &[name, value] in pairs {
             let malformed = || format!("the value of {name} is malformed");
             let of_node = || {
                 value.split_once(':').ok_or_else(malformed).and_then(|(id, rest)| Ok((node_id(id)?, rest)))

@@ -121,7 +121,7 @@ impl Cluster {
             self.nodes[self.me].has_unranked_data = false;
             if self.myself().serves_slots() {
                 self.effects.push_back(Effect::ContinueAsMaster);
-                let files = Some(self.loaded_position).filter(|_| !self.in_sync.has_loaded_aof);
+                let files = (!self.in_sync.has_loaded_aof).then_some(self.loaded_position);
                 self.effects.push_back(Effect::Overrule(files));
             }
             self.todo.update_state = true;

@@ -14,7 +14,7 @@ use crate::{Error, Kind, Number, Value, parse};
 const PACKED_MAX: usize = if cfg!(test) { 24 } else { 4096 };
 
 /// Where a value is in a document: its index among its siblings, after those of its ancestors.
-pub type Place = SmallVec<[u32; 6]>;
+pub type Place = SmallVec<u32, 6>;
 
 /// A JSON value. A clone shares its large parts until they change.
 #[derive(Clone)]
@@ -120,7 +120,7 @@ impl Node {
     /// Calls `change` with the value at each of `places`, and with the index of that place. Values inside others come
     /// first, and later siblings before earlier ones, so that a change does not move the places that follow.
     pub fn edit(&mut self, places: &[impl AsRef<[u32]>], mut change: impl FnMut(usize, &mut Node)) {
-        let mut order: SmallVec<[(&[u32], usize); 4]> = places.iter().map(AsRef::as_ref).zip(0..).collect();
+        let mut order: SmallVec<(&[u32], usize), 4> = places.iter().map(AsRef::as_ref).zip(0..).collect();
         order.sort_by(|one, other| other.0.cmp(one.0));
         self.edit_below(&order, 0, &mut change);
     }

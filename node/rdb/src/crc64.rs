@@ -49,14 +49,12 @@ pub fn update(crc: u64, bytes: &[u8]) -> u64 {
 }
 
 fn update_by_tables(mut crc: u64, bytes: &[u8]) -> u64 {
-    let mut chunks = bytes.chunks_exact(SLICES);
-    for chunk in &mut chunks {
-        let mut word = [0; SLICES];
-        word.copy_from_slice(chunk);
+    let (words, rest) = bytes.as_chunks::<SLICES>();
+    for &word in words {
         let word = crc ^ u64::from_le_bytes(word);
         crc = (0..SLICES).fold(0, |crc, i| crc ^ TABLES[SLICES - 1 - i][(word >> (8 * i)) as usize & 0xFF]);
     }
-    chunks.remainder().iter().fold(crc, |crc, &byte| crc >> 8 ^ TABLES[0][(crc as u8 ^ byte) as usize])
+    rest.iter().fold(crc, |crc, &byte| crc >> 8 ^ TABLES[0][(crc as u8 ^ byte) as usize])
 }
 
 /// A checksum is the remainder of a division of polynomials. So a block can be removed if it is multiplied by the

@@ -14,7 +14,7 @@ pub struct Ticket {
     /// Its number in the process, from 1.
     pub number: u64,
     /// The cores that log a record for it, even an empty one, in ascending order.
-    pub cores: SmallVec<[u16; 8]>,
+    pub cores: SmallVec<u16, 8>,
 }
 
 /// What a record waits for in other logs.
@@ -66,22 +66,22 @@ impl<T> Merge<T> {
         self.arrivals += 1;
         self.fences += usize::from(matches!(tie, Tie::After(_)));
         self.logs[usize::from(core)].push_back(Record { tie, arrival: self.arrivals, content });
-        let mut changed = SmallVec::<[u16; 16]>::from_slice(&[core]);
+        let mut changed = SmallVec::<u16, 16>::from([core]);
         while let Some(cores) = self.next_ready(&mut changed) {
             let take = |core: &u16| Some((*core, self.logs[usize::from(*core)].pop_front()?.content));
-            emit(&mut cores.iter().filter_map(take).collect::<SmallVec<[_; 4]>>());
+            emit(&mut cores.iter().filter_map(take).collect::<SmallVec<_, 4>>());
             changed.extend(cores);
         }
     }
 
     /// The cores whose first records leave next. Only the logs that have `changed` can have become ready, or a fence.
-    fn next_ready(&mut self, changed: &mut SmallVec<[u16; 16]>) -> Option<SmallVec<[u16; 8]>> {
+    fn next_ready(&mut self, changed: &mut SmallVec<u16, 16>) -> Option<SmallVec<u16, 8>> {
         let first = |core: u16| self.logs[usize::from(core)].front();
         while let Some(core) = changed.pop() {
             let Some(record) = first(core) else { continue };
             let has_come = |other: &u16| first(*other).is_some_and(|other| other.rank() == record.rank());
             match &record.tie {
-                Tie::None => return Some(SmallVec::from_slice(&[core])),
+                Tie::None => return Some(SmallVec::from([core])),
                 // Cores are woken in ascending order, so a missing one is most likely at the end.
                 Tie::With(ticket) if ticket.cores.iter().rev().all(has_come) => {
                     return Some(ticket.cores.clone());
@@ -93,7 +93,7 @@ impl<T> Merge<T> {
         let lowest = cores.filter_map(|core| Some((core, first(core)?))).min_by_key(|(_, one)| one.rank());
         let (core, _) = lowest.filter(|(_, record)| matches!(record.tie, Tie::After(_)))?;
         self.fences -= 1;
-        Some(SmallVec::from_slice(&[core]))
+        Some(SmallVec::from([core]))
     }
 }
 

@@ -2,12 +2,10 @@
 //!
 //! `used_memory` and `maxmemory` need an exact value at any time. A sum over clients, tables and values once a second
 //! would be late and incomplete. So each allocation is counted when it is made, with the size that the allocator
-//! really reserves. Each core is a thread, so a counter per thread is a counter per core and needs no atomics. The
+//! reserves for it. Each core is a thread, so a counter per thread is a counter per core and needs no atomics. The
 //! slab for small entries (`store::slab`) gets its pages from the kernel and has its own counter.
 //!
-//! Allocations that need only the default alignment use mimalloc's functions without an alignment parameter. With the
-//! parameter, which mimalloc's own crate always passes, mimalloc reserves the next larger size: 10 KiB for a list node
-//! of 8 KiB.
+//! mimalloc fills its pages in a random order. A run of the simulator must repeat exactly, so it never looks at them.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
@@ -15,16 +13,11 @@ use std::hint::black_box;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicIsize, Ordering};
 
-use libmimalloc_sys::{
-    mi_collect, mi_good_size, mi_malloc, mi_realloc, mi_unsafe_heap_page_is_under_utilized, mi_usable_size,
-    mi_zalloc,
-};
+use base::probe;
 use mimalloc::MiMalloc;
+use mimalloc::sys::mi_unsafe_heap_page_is_under_utilized;
 
 use crate::mapped;
-
-/// The alignment of every mimalloc block: one word.
-const ALWAYS_ALIGNED: usize = size_of::<usize>();
 
 thread_local! {
     static HELD: Cell<isize> = const { Cell::new(0) };
@@ -104,6 +97,9 @@ pub fn shared<T>(work: impl FnOnce() -> T) -> T {
 /// The address is within a live allocation. mimalloc accepts one that is not its own.
 pub unsafe fn is_sparse(address: *const u8) -> bool {
     const USED_PERCENT_MAX: usize = 80;
+    if probe::is_installed() {
+        return false;
+    }
     // SAFETY: the live block keeps its page alive, of which only the header is read.
     unsafe {
         mi_unsafe_heap_page_is_under_utilized(
@@ -116,16 +112,19 @@ pub unsafe fn is_sparse(address: *const u8) -> bool {
 
 /// Takes back the blocks of this thread that others have freed, so that their pages can become free.
 pub fn collect() {
-    store::slab::collect();
-    // SAFETY: takes no pointers, and may be called at any time.
-    unsafe { mi_collect(false) };
+    collect_pages(false);
 }
 
 /// Does the same, and returns the free pages of all threads to the system. This can take long.
 pub fn purge() {
+    collect_pages(true);
+}
+
+fn collect_pages(of_all_threads: bool) {
     store::slab::collect();
-    // SAFETY: takes no pointers, and may be called at any time.
-    unsafe { mi_collect(true) };
+    if !probe::is_installed() {
+        mimalloc::collect(of_all_threads);
+    }
 }
 
 /// Whether [`Allocator`] is the global allocator. It is in the server and its simulator, but not in unit tests or the fuzzer.
@@ -139,30 +138,15 @@ static IS_GLOBAL: LazyLock<bool> = LazyLock::new(|| {
 /// The bytes that were counted for `buffer`. In a program with another global allocator, none were.
 #[inline]
 pub fn bytes_of<T>(buffer: &Vec<T>) -> isize {
-    if !*IS_GLOBAL {
-        return 0;
-    }
     let size = buffer.capacity() * size_of::<T>();
-    if size == 0 || is_mapped(size, align_of::<T>()) {
-        return size as isize;
-    }
-    // SAFETY: a vector with a non-zero capacity owns a live block of the global allocator. That is this one, and it
-    // takes a block of this size from mimalloc.
-    unsafe { counted_size(buffer.as_ptr().cast(), size, align_of::<T>()) }
+    if *IS_GLOBAL && size > 0 { counted_size(size, align_of::<T>()) } else { 0 }
 }
 
-/// The bytes that a block counts for; 0 for null. What mimalloc adds for a greater alignment is left out, because it
-/// depends on the address. The count must be the same whenever the simulator repeats a run.
-///
-/// # Safety
-/// `block` must be null or point to a live block of mimalloc.
+/// The bytes that a block counts for: its size class. A block that has a large alignment or was resized can be somewhat
+/// larger. That is left out, because it depends on the address, and the simulator must repeat a run exactly.
 #[inline]
-unsafe fn counted_size(block: *const u8, size: usize, align: usize) -> isize {
-    // SAFETY: `mi_usable_size` accepts null and live blocks, and `mi_good_size` takes a number only.
-    unsafe {
-        let is_exact = align <= ALWAYS_ALIGNED || block.is_null();
-        (if is_exact { mi_usable_size(block.cast()) } else { mi_good_size(size) }) as isize
-    }
+fn counted_size(size: usize, align: usize) -> isize {
+    (if is_mapped(size, align) { size } else { mimalloc::good_size(size) }) as isize
 }
 
 /// Whether a block is a mapping of its own, and not mimalloc's. No page is smaller than 4 KiB.
@@ -171,8 +155,9 @@ fn is_mapped(size: usize, align: usize) -> bool {
     size >= mapped::MIN && align <= 4096
 }
 
-/// Counts that a mapping has grown by `bytes`, unless that has failed.
-fn count_mapped(block: *mut u8, bytes: isize) -> *mut u8 {
+/// Counts that `block` has grown by `bytes`, unless that has failed.
+#[inline]
+fn count(block: *mut u8, bytes: isize) -> *mut u8 {
     if !block.is_null() {
         add_held_bytes(bytes);
     }
@@ -189,7 +174,7 @@ unsafe fn realloc_mapped(block: *mut u8, layout: Layout, new_size: usize) -> *mu
     // SAFETY: the caller guarantees a live block of this layout and a valid new size. Both blocks have `kept` bytes.
     unsafe {
         if is_mapped(kept, layout.align()) {
-            return count_mapped(mapped::realloc(block, size, new_size), new_size as isize - size as isize);
+            return count(mapped::realloc(block, size, new_size), new_size as isize - size as isize);
         }
         let new = Allocator.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
         if !new.is_null() {
@@ -205,65 +190,46 @@ unsafe fn realloc_mapped(block: *mut u8, layout: Layout, new_size: usize) -> *mu
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        if is_mapped(layout.size(), layout.align()) {
-            return count_mapped(mapped::alloc(layout.size()), layout.size() as isize);
-        }
-        // SAFETY: the caller guarantees a valid layout, and the new pointer is null or a live block.
-        unsafe {
-            let pointer = match layout.align() {
-                ..=ALWAYS_ALIGNED => mi_malloc(layout.size()).cast(),
-                _ => MiMalloc.alloc(layout),
-            };
-            add_held_bytes(counted_size(pointer, layout.size(), layout.align()));
-            pointer
-        }
+        let (size, align) = (layout.size(), layout.align());
+        let block = match is_mapped(size, align) {
+            true => mapped::alloc(size),
+            // SAFETY: the caller guarantees a valid layout.
+            false => unsafe { MiMalloc.alloc(layout) },
+        };
+        count(block, counted_size(size, align))
     }
 
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if is_mapped(layout.size(), layout.align()) {
-            return count_mapped(mapped::alloc(layout.size()), layout.size() as isize);
-        }
-        // SAFETY: the caller guarantees a valid layout, and the new pointer is null or a live block.
+        let (size, align) = (layout.size(), layout.align());
+        let block = match is_mapped(size, align) {
+            true => mapped::alloc(size),
+            // SAFETY: the caller guarantees a valid layout.
+            false => unsafe { MiMalloc.alloc_zeroed(layout) },
+        };
+        count(block, counted_size(size, align))
+    }
+
+    #[inline]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        let (size, align) = (layout.size(), layout.align());
+        add_held_bytes(-counted_size(size, align));
+        // SAFETY: the caller guarantees a live block of this layout.
         unsafe {
-            let pointer = match layout.align() {
-                ..=ALWAYS_ALIGNED => mi_zalloc(layout.size()).cast(),
-                _ => MiMalloc.alloc_zeroed(layout),
-            };
-            add_held_bytes(counted_size(pointer, layout.size(), layout.align()));
-            pointer
+            if is_mapped(size, align) { mapped::free(block, size) } else { MiMalloc.dealloc(block, layout) }
         }
     }
 
     #[inline]
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller guarantees a live block of this layout, and it is live until the second call.
-        unsafe {
-            if is_mapped(layout.size(), layout.align()) {
-                add_held_bytes(-(layout.size() as isize));
-                return mapped::free(pointer, layout.size());
-            }
-            add_held_bytes(-counted_size(pointer, layout.size(), layout.align()));
-            MiMalloc.dealloc(pointer, layout);
-        }
-    }
-
-    #[inline]
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+        let (size, align) = (layout.size(), layout.align());
         // SAFETY: the caller guarantees a live block of this layout. If this fails, the old block stays live.
         unsafe {
-            if is_mapped(layout.size().max(new_size), layout.align()) {
-                return realloc_mapped(pointer, layout, new_size);
+            if is_mapped(size.max(new_size), align) {
+                return realloc_mapped(block, layout, new_size);
             }
-            let before = counted_size(pointer, layout.size(), layout.align());
-            let new: *mut u8 = match layout.align() {
-                ..=ALWAYS_ALIGNED => mi_realloc(pointer.cast(), new_size).cast(),
-                _ => MiMalloc.realloc(pointer, layout, new_size),
-            };
-            if !new.is_null() {
-                add_held_bytes(counted_size(new, new_size, layout.align()) - before);
-            }
-            new
+            let growth = counted_size(new_size, align) - counted_size(size, align);
+            count(MiMalloc.realloc(block, layout, new_size), growth)
         }
     }
 }
@@ -286,6 +252,24 @@ mod tests {
         assert!(blocks.iter().all(|(_, bytes)| *bytes == 384), "{blocks:?}");
         // SAFETY: see above.
         blocks.into_iter().for_each(|(block, _)| unsafe { Allocator.dealloc(block, layout) });
+    }
+
+    #[test]
+    fn a_resized_block_counts_like_a_new_one() {
+        for (size, new_size) in
+            [(100, 5000), (5000, 70_000), (8192, 7168), (1 << 20, 3 << 20), (3 << 20, 2 << 20)]
+        {
+            let [layout, new_layout] = [size, new_size].map(|size| Layout::from_size_align(size, 8).unwrap());
+            // SAFETY: the layouts have a size, and each block is freed with its last one.
+            unsafe {
+                let resized =
+                    measure_allocation(|| Allocator.realloc(Allocator.alloc(layout), layout, new_size));
+                let new = measure_allocation(|| Allocator.alloc(new_layout));
+                assert_eq!(resized.1, new.1, "from {size} to {new_size}");
+                assert_eq!(new.1 as usize, mimalloc::usable_size(new.0), "{new_size}");
+                [resized.0, new.0].into_iter().for_each(|block| Allocator.dealloc(block, new_layout));
+            }
+        }
     }
 
     #[test]

@@ -107,7 +107,7 @@ impl Call {
     }
 
     /// The arguments, with the command name first. There is at least one.
-    pub fn words(&self) -> SmallVec<[&[u8]; 12]> {
+    pub fn words(&self) -> SmallVec<&[u8], 12> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
         starts.zip(&self.ends).map(|(from, to)| &self.bytes[from..*to]).collect()
     }

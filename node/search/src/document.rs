@@ -39,7 +39,7 @@ pub(crate) enum Cell {
     /// Words or tags. `None` stands between the words of two texts.
     Terms(Vec<Option<Bytes>>),
     /// For places: the latitude and the longitude of each.
-    Numbers(SmallVec<[f64; 2]>),
+    Numbers(SmallVec<f64, 2>),
     Vector(Vec<f64>),
 }
 
@@ -133,7 +133,7 @@ impl<'a> Document<'a> {
     }
 
     /// The first `most` values of a path.
-    fn select(&self, root: Value<'a>, source: &Source, most: usize) -> Result<SmallVec<[Value<'a>; 1]>> {
+    fn select(&self, root: Value<'a>, source: &Source, most: usize) -> Result<SmallVec<Value<'a>, 1>> {
         self.measure();
         let found = source.path.as_ref().map(|path| path.select(root, &self.budget)).transpose()?;
         found
@@ -268,7 +268,7 @@ impl Cell {
 
     fn add_numbers(&mut self, more: &[f64]) {
         match self {
-            Cell::Numbers(numbers) => numbers.extend_from_slice(more),
+            Cell::Numbers(numbers) => numbers.extend_from_slice_copy(more),
             _ => *self = Cell::Numbers(more.into()),
         }
     }

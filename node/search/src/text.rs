@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use crate::{Error, Result};
 
 /// A short text that needs no allocation.
-pub(crate) type Bytes = SmallVec<[u8; 24]>;
+pub(crate) type Bytes = SmallVec<u8, 24>;
 
 /// A shorter word of a document stands only for itself, as in Redis.
 pub(crate) const STEMMED_MIN: usize = 4;

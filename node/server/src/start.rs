@@ -72,9 +72,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     ports::check_range(&config, count)?;
     let users = users::at_start(&config, users, names_users)?;
     tls::settings(&config).map_err(|e| format!("Failed to configure TLS. {e}"))?;
-    if config.general.disable_thp {
-        disable_huge_pages();
-    }
+    disable_huge_pages(config.general.disable_thp);
     shutdown::block_signals();
     cluster_state::recover(&config)?;
     let gone = resize::fit_folders(&config, count)?;
@@ -128,13 +126,12 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     if clean { Ok(()) } else { Err("A core did not exit cleanly.".to_owned()) }
 }
 
-/// Stops the kernel from backing memory with huge pages. The allocator would ask for them, and a value of a few KiB
-/// might then have to wait until the kernel has found and cleared 2 MiB. Measured: a SET of 16 KiB into new memory took
-/// 1.4 times the CPU time.
-fn disable_huge_pages() {
+/// With huge pages, a value of a few KiB may have to wait until the kernel has found and cleared 2 MiB. The allocator
+/// has disabled them before `main`, so `disable-thp no` must enable them again.
+fn disable_huge_pages(disable: bool) {
     // SAFETY: takes numbers only.
-    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0) } != 0 {
-        warning!("Failed to disable transparent huge pages: {}", io::Error::last_os_error());
+    if unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, libc::c_ulong::from(disable), 0, 0, 0) } != 0 {
+        warning!("Failed to apply disable-thp: {}", io::Error::last_os_error());
     }
 }
 

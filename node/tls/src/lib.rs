@@ -242,6 +242,7 @@ fn server_config(
 
 /// The cryptography of rustls, restricted to the configured cipher suites.
 fn provider(tls: &Tls) -> Result<CryptoProvider, String> {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see ARCHITECTURE.md")]
     let mut provider = ring::default_provider();
     provider.signature_verification_algorithms = *p521::ALGORITHMS;
     suites::select_suites(&mut provider.cipher_suites, &tls.ciphers, &tls.ciphersuites)?;

@@ -20,6 +20,7 @@ const SCHEME: SignatureScheme = SignatureScheme::ECDSA_NISTP521_SHA512;
 
 /// The signature algorithms of ring, and those of P-521.
 pub static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange; see ARCHITECTURE.md")]
     let of_ring = ring::default_provider().signature_verification_algorithms;
     let mut mapping = of_ring.mapping.to_vec();
     // In TLS 1.2 a scheme names only the hash, so any curve may come with it. TLS 1.3 takes the first of each list.

@@ -110,3 +110,14 @@ fn a_closed_terminal_and_a_limit_of_file_size_end_nothing() {
 fn a_keepalive_above_the_kernels_maximum_is_taken() {
     assert_eq!(ask(&server(&["--tcp-keepalive", "2147483647"]), "PING"), "PONG");
 }
+
+#[test]
+fn huge_pages_are_disabled_only_on_request() {
+    for (disable, expected) in [("yes", "THP_enabled:\t0"), ("no", "THP_enabled:\t1")] {
+        let server = server(&["--disable-thp", disable]);
+        let status = fs::read_to_string(format!("/proc/{}/status", server.pid())).unwrap();
+        // A kernel without huge pages always reports 0.
+        let has_huge_pages = fs::exists("/sys/kernel/mm/transparent_hugepage").unwrap();
+        assert_eq!(status.contains(expected), has_huge_pages || disable == "yes", "{status}");
+    }
+}

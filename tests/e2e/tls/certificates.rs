@@ -32,10 +32,12 @@ impl TestAuthority {
         text(&output)
     }
 
-    fn client_config(&self) -> Arc<ClientConfig> {
+    pub fn client_config(&self) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.path("ca.crt")).unwrap()).unwrap();
-        Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+        #[expect(deprecated, reason = "the provider is ring, as in the server")]
+        let builder = ClientConfig::builder();
+        Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
     }
 }
 

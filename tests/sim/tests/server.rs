@@ -20,7 +20,9 @@ const NOT_SIMULATED: &[&str] = &[
     "getauxval gettid pthread_self pthread_detach pthread_getattr_np pthread_setspecific sigaction sigaltstack signal",
     "pthread_attr_* pthread_key_* pthread_mutex_* dl_iterate_phdr dlsym abort pause getenv environ",
     // Before `main`, the allocator reads the kernel's settings and Rust checks the standard streams.
-    "open poll dup",
+    "open poll dup getuid geteuid getgid getegid",
+    // The allocator calls them only for profiles and for copies of its own memory, which the server never asks for.
+    "backtrace msync",
     // Lua's own library refers to them, but scripts cannot call them.
     "fclose feof ferror fopen fputc fputs fread freopen getc ungetc stdin stdout stderr mkstemp remove system",
     "localtime mktime strftime setlocale rand srand sleep",

@@ -14,10 +14,8 @@ const TOLERANCE: f64 = 0.10;
 /// The server binary in the same build folder as this test.
 fn binary() -> PathBuf {
     let test = std::env::current_exe().expect("a running test has a path");
-    let folder = test.parent().and_then(|deps| deps.parent()).expect("target/debug/deps");
-    let binary = folder.join("ringmaster");
-    assert!(binary.exists(), "{} is missing: run tests/run, or cargo build", binary.display());
-    binary
+    let found = test.ancestors().map(|folder| folder.join("ringmaster")).find(|path| path.is_file());
+    found.expect("ringmaster is missing: run tests/run, or cargo build")
 }
 
 /// A data set of one type. In a mixed set, each type must use a different key length to keep the keys distinct.

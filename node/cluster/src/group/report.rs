@@ -14,7 +14,7 @@ impl Cluster {
     /// The names and values. The group `has_master` if the server knows where requests are served.
     pub fn group_report(&self, has_master: bool) -> Vec<(String, String)> {
         let members = Vec::from_iter(self.nodes().filter(|node| !node.in_handshake()));
-        let master = Some(&self.nodes[self.my_master()]).filter(|_| has_master);
+        let master = has_master.then_some(&self.nodes[self.my_master()]);
         let address =
             |node: &Node| format!("{}:{}", node.address.ip, node.main_port(node.address.ports.tcp == 0));
         let reachable = self.nodes().filter(|node| node.is_voter() && answers(node)).count();

@@ -130,7 +130,7 @@ fn heartbeat<'a>(kind: HeartbeatKind, bytes: &'a [u8], header: &Header) -> Resul
     let gossip_end = HEADER_LEN + count * GOSSIP_LEN;
     let wrong = |expected| WireError::Length { kind: u16_at(bytes, 12), announced: bytes.len(), expected };
     let gossip = bytes.get(HEADER_LEN..gossip_end).ok_or(wrong(gossip_end))?;
-    let gossip = gossip.chunks_exact(GOSSIP_LEN).map(gossip_entry).collect::<Result<_, _>>()?;
+    let gossip = gossip.as_chunks().0.iter().map(gossip_entry).collect::<Result<_, _>>()?;
     let mut at = gossip_end;
     let mut extensions = Vec::new();
     if header.message_flags & message_flag::EXTENSIONS != 0 {
@@ -146,7 +146,7 @@ fn heartbeat<'a>(kind: HeartbeatKind, bytes: &'a [u8], header: &Header) -> Resul
     Ok(Body::Heartbeat(Heartbeat { kind, gossip, extensions }))
 }
 
-fn gossip_entry(bytes: &[u8]) -> Result<GossipEntry<'_>, WireError> {
+fn gossip_entry(bytes: &[u8; GOSSIP_LEN]) -> Result<GossipEntry<'_>, WireError> {
     Ok(GossipEntry {
         id: node_id(&bytes[..NODE_ID_LEN])?,
         ping_sent_s: u32_at(bytes, 40),

@@ -119,8 +119,8 @@ fn one_forget_is_enough() {
     net.kill(3);
     net.ok(1, &format!("forget {gone}"));
     net.advance(3000);
-    for i in 0..3 {
-        assert!(net.nodes[i].find_node(gone).is_none(), "node {i} still knows it");
+    for (i, node) in net.nodes[..3].iter().enumerate() {
+        assert!(node.find_node(gone).is_none(), "node {i} still knows it");
     }
     net.ok(2, &format!("forget {gone}")); // The ban has already arrived by gossip.
     assert_eq!(net.error(2, "forget 12"), "ERR Unknown node 12");

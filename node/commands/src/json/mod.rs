@@ -46,7 +46,7 @@ struct Target<'a> {
 }
 
 /// For each value that a path has found: what came of it, or `None` if it has the wrong type.
-type Outcomes<T> = SmallVec<[Option<T>; 1]>;
+type Outcomes<T> = SmallVec<Option<T>, 1>;
 
 /// Whether the command comes from an AOF or a master.
 fn is_repeated(settings: &Settings) -> bool {
@@ -126,7 +126,7 @@ impl<'a> Target<'a> {
         let document = ctx.db.write::<Json>(self.key)?.ok_or(NO_KEY)?;
         let budget = &budget_on(ctx.settings, document);
         let (mut room, mut outcomes) = (Room::of(document, budget), Outcomes::new());
-        let (mut places, mut plans) = (SmallVec::<[Place; 1]>::new(), SmallVec::<[(usize, P); 1]>::new());
+        let (mut places, mut plans) = (SmallVec::<Place, 1>::new(), SmallVec::<(usize, P), 1>::new());
         for found in self.select(document, budget)? {
             if let Some(planned) = plan(&found, &mut room)? {
                 plans.push((outcomes.len(), planned));

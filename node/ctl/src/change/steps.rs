@@ -197,7 +197,9 @@ fn exports(session: &Session, node: &Node) -> Result<Vec<(String, String)>> {
     let jobs = session.call(&node.line.address, &["CLUSTER", "GETSLOTMIGRATIONS"])?;
     let field = |job: &Value, name: &str| {
         job.items()
-            .chunks_exact(2)
+            .as_chunks::<2>()
+            .0
+            .iter()
             .find(|pair| pair[0].text() == name)
             .map(|pair| pair[1].text())
             .unwrap_or_default()

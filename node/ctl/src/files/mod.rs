@@ -253,7 +253,7 @@ impl Findings {
                     keys: summary.keys,
                     announced: summary.announced,
                 };
-                (flaw.describe(path), Some(change).filter(|_| summary.keys > 0))
+                (flaw.describe(path), (summary.keys > 0).then_some(change))
             }
             Some(flaw) => (flaw.describe(path), None),
             // The server reads on after the snapshot of a base file.
@@ -275,8 +275,11 @@ impl Findings {
                     return Ok(summary);
                 }
                 // Otherwise it may be any kind of file.
-                let change = Some(Change::Cut { path: path.to_owned(), length: end.valid, size })
-                    .filter(|_| end.valid > 0 || end.bad_checksum.is_some());
+                let change = (end.valid > 0 || end.bad_checksum.is_some()).then(|| Change::Cut {
+                    path: path.to_owned(),
+                    length: end.valid,
+                    size,
+                });
                 (Tail { path: path.to_owned(), end, size, is_last: true }.summary(), change)
             }
         };

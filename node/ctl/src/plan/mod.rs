@@ -128,7 +128,7 @@ impl Order<'_> {
         let has_slots = |node: &usize| !members[*node].slots.is_empty();
         // Nobody waits for a replica that leaves to be in sync, so it does not count.
         let copy_of = |(node, member): (usize, &Member)| match member.master {
-            Some(master) => Some(master).filter(|_| !member.leaves).filter(has_slots),
+            Some(master) => (!member.leaves).then_some(master).filter(has_slots),
             None => Some(node).filter(has_slots),
         };
         let is_dropped = |node: &usize| shards.iter().all(|shard| shard.owner != Some(*node));

@@ -129,7 +129,7 @@ pub fn assign(members: &[Member], replicas: usize) -> Result<Vec<Shard>> {
 /// The shards as they are, with those first that are best kept.
 fn present_shards(members: &[Member], machines: usize, replicas: usize) -> Vec<Shard> {
     let shard_of = |master: usize| {
-        let owner = Some(master).filter(|_| !members[master].slots.is_empty());
+        let owner = (!members[master].slots.is_empty()).then_some(master);
         let mut shard = Shard::new(owner, machines);
         let is_in = |node: &usize| !members[*node].leaves && members[*node].master.unwrap_or(*node) == master;
         let mut nodes: Vec<usize> = (0..members.len()).filter(is_in).collect();

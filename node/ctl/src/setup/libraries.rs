@@ -50,8 +50,9 @@ pub type Codes = BTreeMap<String, Vec<u8>>;
 
 pub fn read(session: &Session, address: &Address) -> Result<Codes> {
     let library = |fields: &Value| {
-        let field =
-            |name| fields.items().chunks_exact(2).find(|pair| pair[0].text() == name).map(|pair| &pair[1]);
+        let field = |name| {
+            fields.items().as_chunks::<2>().0.iter().find(|pair| pair[0].text() == name).map(|pair| &pair[1])
+        };
         Some((field("library_name")?.text(), bytes(field("library_code")?)))
     };
     Ok(session.call(address, &["FUNCTION", "LIST", "WITHCODE"])?.items().iter().filter_map(library).collect())

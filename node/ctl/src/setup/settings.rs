@@ -91,7 +91,7 @@ fn main_name(name: &str) -> Option<&'static str> {
 pub fn read(session: &Session, address: &Address, info: &Info) -> Result<Entries> {
     let get = |address: &Address, names: &[&str]| -> Result<Entries> {
         let reply = session.call(address, &[&["CONFIG", "GET"], names].concat())?;
-        Ok(reply.items().chunks_exact(2).map(|pair| (pair[0].text(), pair[1].text())).collect())
+        Ok(reply.items().as_chunks::<2>().0.iter().map(|pair| (pair[0].text(), pair[1].text())).collect())
     };
     let mut settings = get(address, &Vec::from_iter(rows().map(|row| row.name)))?;
     // The port of a core shows `cluster-databases` under this name.

@@ -230,8 +230,9 @@ impl Session {
             (client::resolve(host, port.parse().ok()?).ok()?, Login { tls, ..Login::default() });
         let replicas =
             Admin::connect(address, &login, HELLO_LIMIT).ok()?.call(&["SENTINEL", "REPLICAS", name]).ok()?;
-        let fields =
-            |it: &Value| Info::from_iter(it.items().chunks_exact(2).map(|it| (it[0].text(), it[1].text())));
+        let fields = |it: &Value| {
+            Info::from_iter(it.items().as_chunks::<2>().0.iter().map(|it| (it[0].text(), it[1].text())))
+        };
         let is_lost = |it: &Info| it.text("flags") != "slave" || it.text("master-link-status") != "ok";
         Some(
             replicas

@@ -114,7 +114,7 @@ pub struct Match<'a, P = Place> {
 }
 
 /// The values that a path has found, in the order of the path.
-pub type Matches<'a, P = Place> = SmallVec<[Match<'a, P>; 1]>;
+pub type Matches<'a, P = Place> = SmallVec<Match<'a, P>, 1>;
 
 /// What a path that finds nothing asks for.
 pub enum Missing<'a> {

@@ -35,7 +35,7 @@ impl Trail for Place {
 
     fn child(&self, at: usize) -> Place {
         let mut place = Place::with_capacity(self.len() + 1);
-        place.extend_from_slice(self);
+        place.extend_from_slice_copy(self);
         place.push(at as u32);
         place
     }
@@ -104,7 +104,7 @@ struct Walk<'a, 'r> {
 
 impl<'a> Walk<'a, '_> {
     fn select<P: Trail>(&mut self, steps: &[Step], from: Value<'a>) -> Matches<'a, P> {
-        let (mut found, outer) = (Matches::from_buf([Match { value: from, place: P::default() }]), self.held);
+        let (mut found, outer) = (Matches::from([Match { value: from, place: P::default() }]), self.held);
         for step in steps {
             let earlier = self.held - outer;
             for Match { value, place } in std::mem::take(&mut found) {

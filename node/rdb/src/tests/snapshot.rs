@@ -81,7 +81,7 @@ fn change(keys: &mut Databases, images: &mut [Snapshot<File>], random: &mut Rand
     images.iter_mut().for_each(|image| image.before_change(keys, slot, &key));
     match random.below(4) {
         0 => drop(keys.remove(slot, &key)),
-        1 => drop(keys.set_expire(slot, &key, Some(random.below(1 << 40)).filter(|_| random.below(2) == 0))),
+        1 => drop(keys.set_expire(slot, &key, (random.below(2) == 0).then(|| random.below(1 << 40)))),
         _ => drop(keys.set(slot, &key, any_value(random), None)),
     }
 }

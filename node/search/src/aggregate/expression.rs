@@ -140,7 +140,7 @@ fn format(arguments: &Arguments<'_>) -> Option<Scalar> {
     while let Some(byte) = bytes.next().filter(|_| text.len() <= arguments.budget.bytes_left()) {
         match (byte, (*byte == b'%').then(|| bytes.next())) {
             (_, Some(Some(b's'))) => {
-                text.extend_from_slice(&values.next()?.text().unwrap_or(b"(null)"[..].into()))
+                text.extend_from_slice_copy(&values.next()?.text().unwrap_or(b"(null)"[..].into()))
             }
             (_, None | Some(Some(b'%'))) => text.push(*byte),
             _ => return None,

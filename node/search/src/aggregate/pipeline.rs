@@ -49,7 +49,7 @@ pub(crate) struct Pipeline {
 struct Ranked {
     row: Row,
     /// For each key, where the row has it, and whether it descends.
-    keys: SmallVec<[(u32, bool); 2]>,
+    keys: SmallVec<(u32, bool), 2>,
     /// Equal rows stay in the order in which they came.
     number: u64,
 }

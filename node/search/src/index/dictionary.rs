@@ -26,7 +26,7 @@ pub(crate) fn head(text: &[u8]) -> u64 {
 type Key = (u64, Bytes);
 
 fn key(text: &[u8]) -> Key {
-    (head(text), Bytes::from_slice(text))
+    (head(text), Bytes::from(text))
 }
 
 #[derive(Clone, Copy)]

@@ -122,8 +122,8 @@ pub struct Index {
 }
 
 fn name_of(slot: Slot, key: &[u8]) -> Bytes {
-    let mut name = Bytes::from_slice(&slot.number().to_be_bytes());
-    name.extend_from_slice(key);
+    let mut name = Bytes::from(&slot.number().to_be_bytes());
+    name.extend_from_slice_copy(key);
     name
 }
 

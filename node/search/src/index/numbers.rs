@@ -13,7 +13,7 @@ pub(crate) type NumberEntry = (i64, DocId);
 
 pub(crate) struct Numbers {
     sorted: BTreeSet<NumberEntry>,
-    values: Table<SmallVec<[f64; 2]>>,
+    values: Table<SmallVec<f64, 2>>,
     /// How many numbers make one value.
     width: usize,
 }

@@ -24,7 +24,7 @@ pub(crate) struct Terms {
     terms: Table<Term>,
     count: u64,
     /// The different terms of each document, as [`Ascending`].
-    of_docs: Table<SmallVec<[u8; 8]>>,
+    of_docs: Table<SmallVec<u8, 8>>,
     /// Tags have none.
     has_places: bool,
     /// `None` without stemming.
@@ -73,14 +73,14 @@ impl Terms {
         lost.into_iter().for_each(|id| self.remove(id, doc));
         match Ascending::write(buffer, ids.into_iter().map(u64::from)).0 {
             [] => self.of_docs.remove(doc),
-            packed => self.of_docs.insert(doc, SmallVec::from_slice(packed)),
+            packed => self.of_docs.insert(doc, SmallVec::from(packed)),
         };
         (sorted.len() as u32, peak as u32)
     }
 
     /// The terms of a document are all over the memory. This way the CPU waits for many of them at once.
     fn prefetch(&self, ids: &[TermId], doc: DocId) {
-        let terms = SmallVec::<[_; 8]>::from_iter(ids.iter().filter_map(|id| self.get(*id)));
+        let terms = SmallVec::<_, 8>::from_iter(ids.iter().filter_map(|id| self.get(*id)));
         terms.iter().for_each(|term| base::prefetch::read(*term));
         terms.iter().for_each(|term| term.prefetch());
         terms.iter().for_each(|term| term.prefetch_block(doc));

@@ -28,7 +28,7 @@ impl Form {
     }
 }
 
-pub(super) type Forms = SmallVec<[Form; 2]>;
+pub(super) type Forms = SmallVec<Form, 2>;
 
 /// For forms that are read in their order. Most have few postings, so waiting for the memory would take longest.
 #[inline]

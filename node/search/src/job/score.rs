@@ -149,7 +149,7 @@ pub(super) struct Addend {
 
 pub(super) enum Source {
     /// With the next document that each form may have, so that a batch skips most rare ones.
-    Word(usize, SmallVec<[DocId; 4]>),
+    Word(usize, SmallVec<DocId, 4>),
     Children {
         weight: f64,
         only: Option<RoaringBitmap>,
@@ -243,7 +243,7 @@ impl Batch {
             if let Source::Word(word, ahead) = source {
                 let forms = &expansions.words[*word].forms;
                 if ahead.is_empty() {
-                    *ahead = smallvec::smallvec![0; forms.len()];
+                    *ahead = std::iter::repeat_n(0, forms.len()).collect();
                     expansions.budget.take(if ahead.spilled() { size_of_val(&ahead[..]) } else { 0 })?;
                 }
                 while let Some(skipped) = ahead[self.next.1..].iter().position(|next| *next <= last) {

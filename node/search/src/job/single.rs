@@ -39,7 +39,7 @@ pub(super) struct Glossary {
     words_read: usize,
     fields: BTreeSet<usize>,
     /// The words that have this text or this stem.
-    by_text: BTreeMap<(u64, Bytes), SmallVec<[usize; 2]>>,
+    by_text: BTreeMap<(u64, Bytes), SmallVec<usize, 2>>,
     patterns: Vec<(usize, Sieve)>,
 }
 
@@ -83,8 +83,7 @@ impl Glossary {
                     )))
                 };
                 for text in [term.text()].into_iter().chain(term.stem()) {
-                    for word in self.by_text.get(&(head(text), Bytes::from_slice(text))).into_iter().flatten()
-                    {
+                    for word in self.by_text.get(&(head(text), Bytes::from(text))).into_iter().flatten() {
                         match &words[*word].pattern {
                             pattern if pattern.text() == term.text() => add(*word, false),
                             Pattern::Stemmed(_, stem) if has_stems && **stem == *text => add(*word, true),

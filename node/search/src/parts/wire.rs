@@ -117,7 +117,7 @@ wire!(for Slot, |this, out| out.extend(this.number().to_le_bytes()), |rest| {
 });
 wire!(for NodeId, |this, out| put_bytes(this.as_bytes(), out), |rest| NodeId::from_bytes(take_bytes(rest)?).ok());
 wire!(for Vec<u8>, |this, out| put_bytes(this, out), |rest| take_bytes(rest).map(Vec::from));
-wire!(for Bytes, |this, out| put_bytes(this, out), |rest| take_bytes(rest).map(Bytes::from_slice));
+wire!(for Bytes, |this, out| put_bytes(this, out), |rest| take_bytes(rest).map(Bytes::from));
 wire!(for String, |this, out| put_bytes(this.as_bytes(), out), |rest| String::from_utf8(Wire::take(rest)?).ok());
 wire!(for Step, |this, out| out.push(*this as u8), |rest| {
     let byte = *rest.split_off_first()?;

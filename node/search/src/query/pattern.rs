@@ -155,10 +155,10 @@ impl Sieve {
 
 /// Skips to `start` with a character after it, or else past all texts that begin with `start`.
 fn next_text(start: &[u8], character: Option<Character>) -> Verdict {
-    let mut text = Bytes::from_slice(start);
+    let mut text = Bytes::from(start);
     match (character, start.iter().rposition(|byte| *byte != 0xFF)) {
         (Some(character), _) => {
-            text.extend_from_slice(&character.to_be_bytes()[..usize::from(character as u8)])
+            text.extend_from_slice_copy(&character.to_be_bytes()[..usize::from(character as u8)])
         }
         (None, Some(last)) => {
             text.truncate(last + 1);

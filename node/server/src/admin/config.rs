@@ -90,8 +90,8 @@ pub fn set(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     }
     let addressed = addressed_core(&core.env, call);
     let firsts: Vec<Option<Vec<u8>>> =
-        words.chunks_exact(2).map(|pair| to_first_core_port(pair[0], pair[1], addressed)).collect();
-    let pairs = words.chunks_exact(2).zip(&firsts);
+        words.as_chunks::<2>().0.iter().map(|pair| to_first_core_port(pair[0], pair[1], addressed)).collect();
+    let pairs = words.as_chunks::<2>().0.iter().zip(&firsts);
     let settings: Vec<(&[u8], &[u8])> =
         pairs.map(|(pair, first)| (pair[0], first.as_deref().unwrap_or(pair[1]))).collect();
     let protected = core.env.config().security.enable_protected_configs;

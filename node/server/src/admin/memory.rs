@@ -93,7 +93,7 @@ pub fn purge(call: &mut Call<'_>) -> CommandResult {
 pub fn malloc_stats(call: &mut Call<'_>) -> CommandResult {
     let mut text = String::new();
     // SAFETY: `take` gets `text`, which outlives the call, and C strings, which it only reads.
-    unsafe { libmimalloc_sys::mi_stats_print_out(Some(take), (&raw mut text).cast()) };
+    unsafe { mimalloc::sys::mi_stats_print_out(Some(take), (&raw mut text).cast()) };
     call.client.reply_mut().verbatim("txt", &text);
     Ok(())
 }

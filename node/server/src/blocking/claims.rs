@@ -76,7 +76,7 @@ impl WaitClaim {
 
     /// The same for an owner that has not looked at the other keys. Fails with the state that forbids that.
     fn take_alone(&self) -> Result<u8, u8> {
-        self.state().fetch_update(SeqCst, SeqCst, |state| (state < NEEDS_TRANSACTION).then_some(TAKEN))
+        self.state().try_update(SeqCst, SeqCst, |state| (state < NEEDS_TRANSACTION).then_some(TAKEN))
     }
 }
 
@@ -174,7 +174,7 @@ pub(super) fn try_pop(core: &mut Core, session: SessionId, accepted: Option<&[u8
     if !may_pop(core, wait) {
         return Pop::NeedsLock;
     }
-    let (db, own_keys) = (wait.context.db, SmallVec::<[Bytes; 4]>::from(wait.keys()));
+    let (db, own_keys) = (wait.context.db, SmallVec::<Bytes, 4>::from(wait.keys()));
     let stream = accepted.filter(|_| wait.is_xreadgroup());
     // The key may have been due for an earlier wait of its client.
     if stream.is_some_and(|stream| !own_keys.iter().any(|own| own == stream)) {

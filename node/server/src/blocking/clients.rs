@@ -320,7 +320,7 @@ impl BlockedClients {
     /// Adds the cross-core wait of a client of this core, whose keys have these `owners`. If the client waits already, it
     /// keeps its place, its timeout and its claim.
     pub fn add_home(&mut self, mut wait: Blocked, owners: &[u16]) -> &Blocked {
-        let (session, mut cores) = (wait.context.session, Cores::from_slice(&[self.core]));
+        let (session, mut cores) = (wait.context.session, Cores::from(&[self.core]));
         if let Some(Blocked { scope: Scope::Home(earlier), serial, deadline_ms, claim, .. }) =
             self.remove(session)
         {

@@ -13,7 +13,7 @@ pub struct Assembly {
     proto: Proto,
     pieces: usize,
     /// The replies that have come, in the order of their cores.
-    parts: SmallVec<[(u16, Reply); 2]>,
+    parts: SmallVec<(u16, Reply), 2>,
 }
 
 /// Which cores reply to each command of a transaction.
@@ -21,8 +21,8 @@ pub struct Assembly {
 pub struct Steps {
     is_exec: bool,
     /// For each command: how its replies are merged, and how many of `owners` are its own.
-    commands: SmallVec<[(SplitReply, usize); 2]>,
-    owners: SmallVec<[u16; 12]>,
+    commands: SmallVec<(SplitReply, usize), 2>,
+    owners: SmallVec<u16, 12>,
 }
 
 impl Steps {
@@ -34,11 +34,11 @@ impl Steps {
     /// Adds a command whose keys have these `owners`.
     pub fn push(&mut self, merge: SplitReply, owners: &[u16]) {
         self.commands.push((merge, owners.len()));
-        self.owners.extend_from_slice(owners);
+        self.owners.extend_from_slice_copy(owners);
     }
 
     fn write(&self, parts: &[(u16, Reply)], reply: &mut Reply) {
-        let mut readers: SmallVec<[_; 8]> =
+        let mut readers: SmallVec<_, 8> =
             parts.iter().map(|(core, part)| (*core, ReplyReader::new(part, size_of_val(core)))).collect();
         if self.is_exec {
             reply.array(self.commands.len());
@@ -59,7 +59,7 @@ pub fn merge_split(
     readers: &mut [(u16, ReplyReader<'_>)],
     reply: &mut Reply,
 ) {
-    let mut own: SmallVec<[_; 8]> = readers.iter_mut().filter(|(core, _)| owners.contains(core)).collect();
+    let mut own: SmallVec<_, 8> = readers.iter_mut().filter(|(core, _)| owners.contains(core)).collect();
     match (own.iter().position(|(_, reader)| reader.is_error()), merge) {
         (None, SplitReply::Sum) => {
             let count = |header| if let ReplyHeader::Integer(count) = header { count } else { 0 };

@@ -149,7 +149,7 @@ impl PartialReply {
     }
 
     fn add_pairs(&mut self, elements: &[ParsedReply<'_>]) {
-        for (i, pair) in elements.chunks_exact(2).enumerate() {
+        for (i, pair) in elements.as_chunks::<2>().0.iter().enumerate() {
             match self.pairs.get_mut(i) {
                 Some((_, sum)) => *sum += integer(pair[1]),
                 None => self.pairs.push((pair[0].string().unwrap_or_default().to_vec(), integer(pair[1]))),

@@ -91,8 +91,7 @@ impl Input {
 
     /// The bytes that have not run, unless a large argument has been taken out of them.
     pub fn as_received(&self) -> Option<&[u8]> {
-        Some(&self.bytes[self.start..])
-            .filter(|_| self.big.is_none() && self.skip == 0 && self.cuts.is_empty())
+        (self.big.is_none() && self.skip == 0 && self.cuts.is_empty()).then_some(&self.bytes[self.start..])
     }
 
     /// The bytes that have not run, as they were sent. They must begin with a complete request, or be unparsed.

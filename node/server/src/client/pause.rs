@@ -75,7 +75,7 @@ struct Period {
 /// clock can bring one back after a gate has opened.
 #[derive(Debug, Default)]
 pub struct Pause {
-    periods: SmallVec<[Period; 4]>,
+    periods: SmallVec<Period, 4>,
     /// A bit for each [`Throttle`] that is on.
     throttles: u8,
     hides_expired_keys: bool,

@@ -50,7 +50,7 @@ pub struct Transaction {
     /// For ingress clients: the other cores whose keys it watches.
     watched_siblings: Vec<u16>,
     /// Hashes of those keys, to count them. A key that was named twice may be there twice.
-    keys_at_siblings: SmallVec<[u64; 2]>,
+    keys_at_siblings: SmallVec<u64, 2>,
     /// One of these keys has changed.
     changed_at_sibling: bool,
 }
@@ -70,7 +70,7 @@ impl Queued {
     }
 
     /// Its arguments, for [`Args::new`].
-    pub fn words(&self) -> SmallVec<[&[u8]; 12]> {
+    pub fn words(&self) -> SmallVec<&[u8], 12> {
         self.args.iter().map(|arg| &arg[..]).collect()
     }
 

@@ -69,12 +69,12 @@ pub(super) fn collect_results<R: Send>(
     cores: &[u16],
     runner: Runner,
     job: &(dyn Fn(&mut Core) -> R + Sync),
-) -> SmallVec<[R; 4]> {
+) -> SmallVec<R, 4> {
     let mut results = SmallVec::new();
     if cores == [core.env.index()] {
         results.push(job(core));
     } else if !cores.is_empty() {
-        let mut places: SmallVec<[Mutex<Option<R>>; 4]> = SmallVec::new();
+        let mut places: SmallVec<Mutex<Option<R>>, 4> = SmallVec::new();
         for _ in cores {
             places.push(Mutex::new(None));
         }
@@ -103,7 +103,7 @@ fn send_job(core: &mut Core, cores: &[u16], mut runner: Runner, job: &(dyn Fn(&m
     assert!(cores.iter().all(|core| state.claim.contains(*core)), "a job goes only to claimed cores");
     let new =
         Cores::from_iter(cores.iter().copied().filter(|core| *core != sender && !state.held.contains(core)));
-    state.held.extend_from_slice(&new);
+    state.held.extend_from_slice_copy(&new);
     if state.has_all() && !new.is_empty() {
         let further = new.iter().copied().collect();
         state.widen_turn(&core.shared.turns, sender, &further);

@@ -31,7 +31,7 @@ pub use turns::{Turns, accept_turn, end_turn};
 use crate::process::session::SessionId;
 
 /// Numbers of cores.
-pub type Cores = SmallVec<[u16; 8]>;
+pub type Cores = SmallVec<u16, 8>;
 
 /// The cores among `cores`, each once and in ascending order.
 pub fn distinct(cores: impl IntoIterator<Item = u16>) -> Cores {

@@ -122,7 +122,7 @@ impl Core {
         &mut self,
         cores: &[u16],
         job: impl Fn(&mut Core) -> R + Sync,
-    ) -> Option<SmallVec<[R; 4]>> {
+    ) -> Option<SmallVec<R, 4>> {
         // A script that was suspended has let go of its cores, and can do nothing but wait for them.
         let state = &self.coordinator;
         let waits =
@@ -230,7 +230,7 @@ impl Core {
         &mut self,
         cores: &[u16],
         job: impl Fn(&mut Core) -> R + Sync,
-    ) -> SmallVec<[R; 4]> {
+    ) -> SmallVec<R, 4> {
         collect_results(self, cores, Runner::OwnThreads, &job)
     }
 
@@ -240,7 +240,7 @@ impl Core {
         &mut self,
         cores: &[u16],
         job: impl Fn(&mut Core) -> R + Sync,
-    ) -> SmallVec<[R; 4]> {
+    ) -> SmallVec<R, 4> {
         collect_results(self, cores, Runner::Visitor, &job)
     }
 

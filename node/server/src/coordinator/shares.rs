@@ -29,7 +29,7 @@ struct Share {
 
 /// A transaction between its last command and its tickets. Each of these two steps is one job on all its cores.
 pub(super) struct Ending {
-    shares: SmallVec<[Share; 4]>,
+    shares: SmallVec<Share, 4>,
     /// The cores that answer the entry `reply_to` of a client's reply queue.
     awaited: Cores,
     reply_to: Option<(SessionId, u32)>,

@@ -33,7 +33,7 @@ const POSTPONED_READ_AHEAD_MAX: usize = 256 * 1024;
 const READ_AHEAD: usize = prefetch::REQUESTS;
 
 /// Arguments of one request. Nearly all fit without an allocation.
-type Words<'a> = SmallVec<[&'a [u8]; 6]>;
+type Words<'a> = SmallVec<&'a [u8], 6>;
 
 /// The table row and the slot of a request, determined before it runs. `None` if the request has no row.
 pub type ResolvedRequest = Option<(CommandRef, KeySlots)>;
@@ -51,8 +51,8 @@ struct ParsedRequest {
 #[derive(Default)]
 struct Batch<'a> {
     /// The arguments of all requests, one after the other.
-    words: SmallVec<[&'a [u8]; 4 * READ_AHEAD]>,
-    requests: SmallVec<[ParsedRequest; READ_AHEAD]>,
+    words: SmallVec<&'a [u8], { 4 * READ_AHEAD }>,
+    requests: SmallVec<ParsedRequest, READ_AHEAD>,
 }
 
 impl<'a> Batch<'a> {

@@ -66,7 +66,7 @@ pub(super) fn begin_script(
     let has_one_slot = matches!(keys, ScriptKeys::Confined | ScriptKeys::Declared | ScriptKeys::Tagged);
     if has_one_slot && !is_split && !may_be_stopped(core, keys == ScriptKeys::Tagged) {
         core.run_queued_pieces();
-        core.scripting.set_reserved(Slots::from_buf([slot]));
+        core.scripting.set_reserved(Slots::from([slot]));
         return Ok(());
     }
     core.mesh.gates().reserve(None);

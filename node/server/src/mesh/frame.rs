@@ -144,7 +144,7 @@ const FIXED_LEN: usize = 48;
 const LEN_AT: usize = 40;
 
 /// The arguments of a command. Nearly all commands fit without an allocation.
-pub type Words<'a> = SmallVec<[&'a [u8]; 12]>;
+pub type Words<'a> = SmallVec<&'a [u8], 12>;
 
 #[inline(always)]
 pub fn write_request(out: &mut Vec<u8>, header: &Header, args: &Args<'_>) {
@@ -272,12 +272,8 @@ pub fn skip_request<'a>(rest: &mut &'a [u8]) -> (Slot, Option<&'a [u8]>) {
 #[inline]
 pub fn begin_reply(out: &mut Vec<u8>, session: SessionId, reply_seq: u32, len: usize) {
     out.reserve(16 + len);
-    let mut header = [0u8; 16];
-    let numbers = [session.index, session.generation, reply_seq, len as u32];
-    for (field, number) in header.chunks_exact_mut(4).zip(numbers) {
-        field.copy_from_slice(&number.to_le_bytes());
-    }
-    out.extend_from_slice(&header);
+    let header = [session.index, session.generation, reply_seq, len as u32].map(u32::to_le_bytes);
+    out.extend_from_slice(header.as_flattened());
 }
 
 /// Appends a whole reply.

@@ -124,8 +124,8 @@ pub struct SlotUse {
 #[derive(Default)]
 pub struct Pieces {
     /// In the order of their cores.
-    pub pieces: SmallVec<[Piece; 4]>,
-    pub slots: SmallVec<[SlotUse; 12]>,
+    pub pieces: SmallVec<Piece, 4>,
+    pub slots: SmallVec<SlotUse, 12>,
     /// The process writes a replication stream.
     pub has_stream: bool,
     /// The siblings may answer as one.
@@ -330,7 +330,7 @@ impl Gates {
         commit: impl FnOnce() -> Option<u32>,
     ) -> Result<(), Refusal> {
         let Pieces { pieces, slots, has_stream, joins_answers } = all;
-        let mut entries: SmallVec<[_; 8]> = pieces.iter().map(|piece| self.lock(piece.core)).collect();
+        let mut entries: SmallVec<_, 8> = pieces.iter().map(|piece| self.lock(piece.core)).collect();
         if entries.iter().any(|entry| entry.is_held) && !pieces.iter().all(Piece::is_posted) {
             return Err(Refusal::Held);
         }

@@ -2,6 +2,7 @@
 //! unlimited.
 
 use serde_json::{Value, json};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory};
 
 use crate::pubsub::monitor::quote;
 use crate::telemetry::hotkeys::report::Report;
@@ -68,9 +69,8 @@ fn name(key: &[u8]) -> String {
     }
 }
 
-/// Asks the standard library's table. It takes accents and vowel signs for printable only behind a letter.
 fn is_printable(c: char) -> bool {
-    format!("a{c}").escape_debug().count() == 2
+    !matches!(c.general_category_group(), GeneralCategoryGroup::Other | GeneralCategoryGroup::Separator)
 }
 
 /// Bytes as MONITOR shows them, without the quotes.

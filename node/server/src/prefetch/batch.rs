@@ -46,7 +46,7 @@ impl<'a> PrefetchKey<'a> {
 
 /// The keys of the next requests, in order; at most [`REQUESTS`].
 #[derive(Default)]
-pub struct PrefetchBatch<'a>(SmallVec<[PrefetchKey<'a>; REQUESTS]>);
+pub struct PrefetchBatch<'a>(SmallVec<PrefetchKey<'a>, REQUESTS>);
 
 impl<'a> PrefetchBatch<'a> {
     /// Whether there is room for another key.

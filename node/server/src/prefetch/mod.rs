@@ -74,7 +74,7 @@ pub fn prefetch_entries(data: &Data, batch: &PrefetchBatch<'_>) {
     for ((entry, cell), wanted) in entries.iter_mut().zip(cells).zip(wanted) {
         *entry = cell.and_then(|cell| keys.prefetch_entry(cell)).filter(|_| wanted.uses_value);
     }
-    let mut elements: SmallVec<[_; REQUESTS]> = SmallVec::new();
+    let mut elements: SmallVec<_, REQUESTS> = SmallVec::new();
     for (entry, wanted) in entries.into_iter().zip(wanted) {
         if let (Some(table), Some(element)) = (entry.and_then(EntryRef::prefetch_value), wanted.element) {
             elements.push((table, table.load_cells(element)));

@@ -57,7 +57,7 @@ impl ClientMoves {
 
     fn reserve_below(&self, core: u16, limit: usize, maxclients: usize) -> bool {
         let add = |count| (count < limit.min(maxclients / 2)).then_some(count + 1);
-        self.clients[usize::from(core)].fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.clients[usize::from(core)].try_update(Relaxed, Relaxed, add).is_ok()
     }
 
     /// Begins a move. Returns false if it must not take place. [`ClientMoves::end`] must follow in both cases.

@@ -47,7 +47,7 @@ pub fn select(db: DbIndex) -> Vec<u8> {
 }
 
 /// The words of one encoded command. Large values are not copied.
-pub fn words_of(record: &Reply) -> SmallVec<[&[u8]; 12]> {
+pub fn words_of(record: &Reply) -> SmallVec<&[u8], 12> {
     let (mut words, mut parts) = (SmallVec::new(), record.segments().map(Segment::bytes));
     let mut rest = parts.next().unwrap_or_default();
     while let Ok(Some((header, start))) = parse_header(rest) {
@@ -192,7 +192,7 @@ impl PropagationBatch {
             return feed(&[Segment::Bytes(plain)], span);
         }
         let [multi, exec] = [MULTI, EXEC].map(|command| is_transaction.then_some(Segment::Bytes(command)));
-        feed(&SmallVec::<[_; 3]>::from_iter(multi.into_iter().chain(bytes.segments()).chain(exec)), span);
+        feed(&SmallVec::<_, 3>::from_iter(multi.into_iter().chain(bytes.segments()).chain(exec)), span);
     }
 
     /// Calls `each` with the commands for exports that have come since the last call.

@@ -41,7 +41,7 @@ pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
 struct Record {
     bytes: Vec<u8>,
     /// The step, the databases, the length and the marks of each command of a share, or of each run of batches.
-    runs: SmallVec<[(u64, DatabaseSpan, usize, Targets); 2]>,
+    runs: SmallVec<(u64, DatabaseSpan, usize, Targets), 2>,
     /// Its commands need MULTI and EXEC if the transaction has several.
     is_atomic: bool,
     /// It has more than messages.
@@ -62,7 +62,7 @@ impl Record {
 
 /// Feeds a record, or all shares of a transaction.
 fn feed_records(records: &[(u16, Record)], feed: Feed<'_>) {
-    let mut runs = SmallVec::<[_; 8]>::new();
+    let mut runs = SmallVec::<_, 8>::new();
     for (_, Record { bytes, runs: own, .. }) in records {
         let mut rest = &bytes[..];
         runs.extend(

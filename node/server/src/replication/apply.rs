@@ -161,7 +161,7 @@ fn run_stream(core: &mut Core, client: &mut Client, inbound: &mut Inbound, input
         match input.next(&LIMITS) {
             Ok(Next::Request) => {
                 let (bytes, parser) = input.request();
-                let words: SmallVec<[&[u8]; 6]> = parser.args(bytes).collect();
+                let words: SmallVec<&[u8], 6> = parser.args(bytes).collect();
                 core.telemetry.begin_request(inbound.queued_bytes.len() + input.request_len());
                 apply_command(core, client, inbound, &Args::from_parser(&words, parser));
                 if core.replication.is_stopped() {

@@ -32,7 +32,7 @@ const RETRY: Duration = Duration::from_millis(1);
 const TURN: Duration = Duration::from_millis(20);
 
 /// Slots in ascending order.
-pub type Slots = SmallVec<[Slot; 1]>;
+pub type Slots = SmallVec<Slot, 1>;
 
 /// Lets transactions use the slots again that were reserved for a request.
 pub fn end_reservation(core: &mut Core) {

@@ -82,7 +82,7 @@ pub fn run_slice(core: &mut Core) {
                 probe::mark(Mark::ScriptOutlivesMaster);
                 core.telemetry.fail(&mut reply, (0, 0), &DEMOTED);
             }
-            let words: SmallVec<[&[u8]; 12]> = args.iter().map(|arg| &arg[..]).collect();
+            let words: SmallVec<&[u8], 12> = args.iter().map(|arg| &arg[..]).collect();
             let (failed, mark) = (core.telemetry.take_script_failure(), core.telemetry.log_mark());
             core.count_call(command, &Args::new(&words), started, failed);
             core.telemetry.record_hot_keys(command, &Args::new(&words), started, reply.len(), false);

@@ -15,7 +15,7 @@ const JOINED_MAX: usize = 4096;
 const NAMES_MAX: usize = 256;
 
 pub type Name<'a> = Cow<'a, [u8]>;
-type Names<'a> = SmallVec<[Name<'a>; 2]>;
+type Names<'a> = SmallVec<Name<'a>, 2>;
 
 /// Where a script gets the name of a key or a channel.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -355,7 +355,7 @@ impl Segment {
     fn filled(lines: usize, words: impl Iterator<Item = Word>) -> Segment {
         let mut segment = Segment::with_lines(lines);
         // Neighbours go to the same line, and reading a whole line just after a write to it stalls the CPU.
-        let mut lens: SmallVec<[u8; 64]> = SmallVec::from_elem(0, lines);
+        let mut lens: SmallVec<u8, 64> = std::iter::repeat_n(0, lines).collect();
         let lens = &mut lens[..];
         words.for_each(|word| {
             let mut at = segment.home(word.tag());

@@ -98,7 +98,7 @@ fn run(input: &[u8]) -> u64 {
     let by_options = loaded(b"", &options).err();
     // CONFIG SET with the same words must change everything or nothing, and its result can be displayed.
     let words: Vec<&[u8]> = input.split(|b| b.is_ascii_whitespace()).collect();
-    let pairs: Vec<(&[u8], &[u8])> = words.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect();
+    let pairs: Vec<(&[u8], &[u8])> = words.as_chunks::<2>().0.iter().map(|pair| (pair[0], pair[1])).collect();
     let context = SetContext { protected_allowed: true, loading: input.len().is_multiple_of(2) };
     let set = Config::default().set(&pairs, context).map(|change| shown(&change.config).len());
     let by_file = match loaded(input, &["f.conf".to_owned()]) {

@@ -57,12 +57,15 @@ async fn order_move(world: &'static World, source: Node, order: &str) -> Option<
 
 /// Whether a node lists an atomic migration that has not ended, or cannot tell because of a script.
 pub async fn is_migrating(world: &'static World, node: Node) -> bool {
-    let is_running = |pair: &[Value]| {
-        pair[0].text() == "state" && !["success", "failed", "cancelled"].contains(&pair[1].text())
+    let is_running = |[name, value]: &[Value; 2]| {
+        name.text() == "state" && !["success", "failed", "cancelled"].contains(&value.text())
     };
     let Some(migrations) = world.ask(node, "CLUSTER GETSLOTMIGRATIONS").await else { return false };
     migrations.error().is_some_and(|error| error.starts_with("BUSY"))
-        || migrations.items().iter().any(|migration| migration.items().chunks_exact(2).any(is_running))
+        || migrations
+            .items()
+            .iter()
+            .any(|migration| migration.items().as_chunks::<2>().0.iter().any(is_running))
 }
 
 /// Moves a slot that has keys atomically, alone or with its neighbors.

@@ -31,7 +31,7 @@ const EVENTS: usize = 64;
 const SHORT_WAIT: Duration = Duration::from_millis(2);
 
 /// The operations that wait for one descriptor.
-type Waiting = SmallVec<[Request; 1]>;
+type Waiting = SmallVec<Request, 1>;
 
 /// An epoll instance, with the operations in progress.
 pub struct Epoll {

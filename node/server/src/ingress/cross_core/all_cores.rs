@@ -56,7 +56,7 @@ pub(super) fn run_on_each_core(core: &mut Core, request: Request<'_>, cores: Cor
     // While roles change, each core may leave the keys to another one. There must be a reply all the same.
     let is_any_shown = parts.iter().any(|(is_shown, _)| *is_shown);
     let shown = |(core, (is_shown, part)): (u16, (bool, Option<Parcel<Outcome>>))| {
-        Some((core, part?.open())).filter(|_| is_shown || !is_any_shown)
+        (is_shown || !is_any_shown).then_some((core, part?.open()))
     };
     cores.into_iter().zip(parts).filter_map(shown).unzip()
 }

@@ -76,7 +76,7 @@ pub(in crate::ingress) fn start_pop(
     // The siblings cannot look at the client to find its user.
     let context = ExecContext { user: Some(client.user().id()), ..core.exec_context(client) };
     // On a key that is not here, the handler checks the arguments and tells how to wait.
-    let (mut words, mut block, noted) = (Words::from_slice(args), None, core.telemetry.log_mark());
+    let (mut words, mut block, noted) = (Words::from(&args[..]), None, core.telemetry.log_mark());
     let _ = command.each_key(args, &mut |at| words[at] = keys[0]);
     let checked =
         core.run_data_then(client.reply_mut(), command, &Args::new(&words), None, context, |core| {

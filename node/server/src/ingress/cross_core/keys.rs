@@ -178,8 +178,8 @@ impl<'a> SplitCommand<'a> {
         let count = self.owners.iter().filter(|owner| **owner == core).count();
         let (text, mut words) =
             (IntegerText::new(count as i64), Words::with_capacity(2 + count * self.split.width));
-        words.extend_from_slice(&[self.name, text.as_bytes()][..self.split.first]);
-        self.items_of(core).chain([self.options]).for_each(|item| words.extend_from_slice(item));
+        words.extend_from_slice_copy(&[self.name, text.as_bytes()][..self.split.first]);
+        self.items_of(core).chain([self.options]).for_each(|item| words.extend_from_slice_copy(item));
         work(&words)
     }
 }

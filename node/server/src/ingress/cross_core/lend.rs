@@ -196,7 +196,7 @@ fn propagate_result(core: &mut Core, request: Request<'_>, key: &[u8]) {
     let (command, has_own_commands) = (request.command, effects.propagate.is_set());
     let moves = command.cross_core == CrossCore::Lend(Lend::Move);
     if moves || !has_own_commands || effects.propagate.is_repeatable {
-        let mut words = Words::from_slice(request.words);
+        let mut words = Words::from(request.words);
         if moves && command.has(table::BLOCKING) {
             // BLMOVE and BRPOPLPUSH, without their B and their timeout.
             words[0] = &command.name.as_bytes()[1..];

@@ -266,7 +266,7 @@ pub(super) fn locate(
     keys: &[&[u8]],
     context: ExecContext,
 ) -> Result<Cores, Obstacle> {
-    let slots: SmallVec<[Slot; 12]> = keys.iter().map(|key| key_slot(key)).collect();
+    let slots: SmallVec<Slot, 12> = keys.iter().map(|key| key_slot(key)).collect();
     let question = Question { coordinator: core.env.index(), demand, context, is_unmoved: false };
     if let Some(cores) = ask_replicas(core, question, keys, &slots) {
         return Ok(cores);
@@ -323,7 +323,7 @@ pub(super) fn confirmed_slot(core: &Core, command: CommandRef, args: &Args<'_>) 
 /// has just the slots that this one thinks is not asked again for the next key of a script.
 pub fn confirm_owners(core: &mut Core, slots: &[Slot]) {
     let new = slots.iter().filter(|slot| confirmed_owner(core, **slot).is_none());
-    let guesses: SmallVec<[(Slot, u16); 12]> =
+    let guesses: SmallVec<(Slot, u16), 12> =
         new.map(|slot| (*slot, core.cluster.serving_sibling(*slot).unwrap_or(core.env.index()))).collect();
 
     if !guesses.is_empty() {
@@ -339,7 +339,7 @@ pub(super) fn hold_and_confirm(core: &mut Core, cores: &[u16], guesses: &[(Slot,
         let node = core.cluster.find_node(core.mesh.node_id(*core_index)).filter(|_| *core_index != own)?;
         Some((*core_index, node.slots.clone()))
     };
-    let expected: SmallVec<[_; 4]> = cores.iter().filter_map(slots_of).collect();
+    let expected: SmallVec<_, 4> = cores.iter().filter_map(slots_of).collect();
     let answers = core.reach(cores, |core| {
         let index = core.env.index();
         let is_confirmed = holds_nothing_back(core)

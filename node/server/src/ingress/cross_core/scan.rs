@@ -26,7 +26,12 @@ const RANGES_MAX: usize = 64;
 const DEFAULT_COUNT: i64 = 10;
 
 fn option<'a>(words: &[&'a [u8]], name: &[u8]) -> Option<&'a [u8]> {
-    words[2..].chunks_exact(2).rfind(|option| option[0].eq_ignore_ascii_case(name)).map(|option| option[1])
+    words[2..]
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .rfind(|option| option[0].eq_ignore_ascii_case(name))
+        .map(|option| option[1])
 }
 
 /// The only slot whose keys can match, if the pattern has a hash tag.

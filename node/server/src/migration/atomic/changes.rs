@@ -20,7 +20,7 @@ pub fn read_record(outbox: &mut Outbox, keys: &Databases, db: DbIndex, record: &
     let (words, peer) = (words_of(record), outbox.peer());
     let args = &Args::new(&words);
     let Ok(command) = CommandRef::resolve_trusted(args) else { return };
-    let mut named = SmallVec::<[&[u8]; 2]>::new();
+    let mut named = SmallVec::<&[u8], 2>::new();
     let _ = command.each_key(args, &mut |at| named.push(words[at]));
     let value = |key| keys.get_in(db, key_slot(key), key);
     let mut send = |words: &[&[u8]]| outbox.add_change(db, words[1], &encode(words));

@@ -47,7 +47,7 @@ impl Packed {
         }
         let mut before = 0;
         for tuple in packed.tuples().take_while(|_| expiring) {
-            let rank = tuple.expiry.map_or(u64::MAX, |at| at);
+            let rank = tuple.expiry.unwrap_or(u64::MAX);
             if rank < before || !packed.expiry_is_valid(tuple.pos) {
                 return Err(Corrupt);
             }

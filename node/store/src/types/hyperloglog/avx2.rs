@@ -44,7 +44,7 @@ pub fn pack(ranks: &[u8; REGISTERS], registers: &mut [u8]) {
 pub fn histogram(ranks: &[u8; REGISTERS]) -> Histogram {
     let mut histogram = Histogram::default();
     // A part is so short that a byte can count its steps, and that the rare high ranks are in few parts.
-    for part in ranks.as_chunks::<32>().0.chunks_exact(64) {
+    for part in ranks.as_chunks::<32>().0.as_chunks::<64>().0 {
         let lowest = part.iter().fold(vector([u8::MAX; 32]), |low, step| _mm256_min_epu8(low, vector(*step)));
         let mut first = bytes_of(lowest).into_iter().fold(u8::MAX, u8::min);
         let mut left = part.as_flattened().len();

@@ -29,7 +29,7 @@ pub fn raise(registers: &mut [u8], index: usize, rank: u8) -> bool {
 
 /// Calls `visit(index, rank)` for every register in order.
 pub fn each(registers: &[u8], mut visit: impl FnMut(usize, u8)) {
-    for (group, bytes) in registers.chunks_exact(3).enumerate() {
+    for (group, bytes) in registers.as_chunks::<3>().0.iter().enumerate() {
         let word = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], 0]);
         for slot in 0..4 {
             visit(group * 4 + slot, (word >> (slot * BITS) & MASK) as u8);

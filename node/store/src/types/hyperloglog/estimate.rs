@@ -29,14 +29,12 @@ fn murmur64a(data: &[u8], seed: u64) -> u64 {
     const MUL: u64 = 0xc6a4_a793_5bd1_e995;
     const SHIFT: u32 = 47;
     let mut hash = seed ^ (data.len() as u64).wrapping_mul(MUL);
-    let mut words = data.chunks_exact(8);
-    for word in &mut words {
-        let mut word = word.iter().rev().fold(0u64, |acc, &byte| acc << 8 | u64::from(byte));
-        word = word.wrapping_mul(MUL);
+    let (words, tail) = data.as_chunks();
+    for &word in words {
+        let mut word = u64::from_le_bytes(word).wrapping_mul(MUL);
         word ^= word >> SHIFT;
         hash = (hash ^ word.wrapping_mul(MUL)).wrapping_mul(MUL);
     }
-    let tail = words.remainder();
     if !tail.is_empty() {
         let word = tail.iter().rev().fold(0u64, |acc, &byte| acc << 8 | u64::from(byte));
         hash = (hash ^ word).wrapping_mul(MUL);

@@ -282,7 +282,9 @@ impl Quicklist {
     /// Moves the node with this index if `mover` wants that. Returns the next index, or 0 after the last.
     pub(super) fn defragment(&mut self, index: usize, mover: &mut Mover) -> usize {
         if index == 0 && mover.wants_index(self.nodes.iter()) {
-            self.nodes = self.nodes.drain(..).collect();
+            #[expect(clippy::drain_collect, reason = "the new allocation is the purpose")]
+            let moved = self.nodes.drain(..).collect();
+            self.nodes = moved;
         }
         if let Some(node) = self.nodes.get_mut(index) {
             node.defragment(mover);

@@ -2,7 +2,7 @@
 
 use std::slice;
 
-use libc::{EINVAL, ENOENT, ENOSYS, c_char, c_int, c_uint, mode_t, off_t, size_t, ssize_t};
+use libc::{EINVAL, ENOENT, ENOSYS, c_char, c_int, c_uint, c_void, mode_t, off_t, size_t, ssize_t};
 
 use super::{blocking, text};
 use crate::descriptors::Object;
@@ -180,8 +180,8 @@ simulate! {
         })
     }
 
-    fn read(fd: c_int, buffer: *mut u8, len: size_t) -> ssize_t {
-        blocking(fd, true, |k, file| k.read(file, slice::from_raw_parts_mut(buffer, len), None)).map(|len| len as _)
+    fn read(fd: c_int, buffer: *mut c_void, len: size_t) -> ssize_t {
+        blocking(fd, true, |k, file| k.read(file, slice::from_raw_parts_mut(buffer.cast(), len), None)).map(|len| len as _)
     }
 
     fn pread64(fd: c_int, buffer: *mut u8, len: size_t, at: off_t) -> ssize_t {
@@ -189,8 +189,8 @@ simulate! {
         blocking(fd, true, |k, file| k.read(file, buffer, Some(at as u64))).map(|len| len as _)
     }
 
-    fn write(fd: c_int, bytes: *const u8, len: size_t) -> ssize_t {
-        blocking(fd, true, |k, file| write_some(k, file, slice::from_raw_parts(bytes, len), None))
+    fn write(fd: c_int, bytes: *const c_void, len: size_t) -> ssize_t {
+        blocking(fd, true, |k, file| write_some(k, file, slice::from_raw_parts(bytes.cast(), len), None))
     }
 
     fn writev(fd: c_int, pieces: *const libc::iovec, count: c_int) -> ssize_t {

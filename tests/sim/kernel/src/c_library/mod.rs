@@ -17,7 +17,7 @@ macro_rules! simulate {
     ($(fn $name:ident($($argument:ident: $type:ty),*) -> $result:ty $body:block)*) => {$(
         #[unsafe(no_mangle)]
         #[inline(never)]
-        #[allow(unused_unsafe, unreachable_code)]
+        #[allow(unused_unsafe, unreachable_code, clippy::diverging_sub_expression)]
         unsafe extern "C" fn $name($($argument: $type),*) -> $result {
             use $crate::memory::{Mode, in_mode, mode};
             if mode() != Mode::Program {
@@ -31,7 +31,7 @@ macro_rules! simulate {
             result.unwrap_or_else(|errno| {
                 // SAFETY: every thread has an `errno`.
                 unsafe { *libc::__errno_location() = errno };
-                $crate::c_library::Failed::VALUE
+                $crate::c_library::Failed::value()
             })
         }
     )*};
@@ -68,23 +68,37 @@ impl Real {
 
 /// What a function returns when it fails.
 trait Failed {
-    const VALUE: Self;
+    fn value() -> Self;
 }
 
 impl Failed for i32 {
-    const VALUE: i32 = -1;
+    fn value() -> i32 {
+        -1
+    }
 }
 
 impl Failed for i64 {
-    const VALUE: i64 = -1;
+    fn value() -> i64 {
+        -1
+    }
 }
 
 impl Failed for isize {
-    const VALUE: isize = -1;
+    fn value() -> isize {
+        -1
+    }
 }
 
 impl<T> Failed for *mut T {
-    const VALUE: *mut T = std::ptr::null_mut();
+    fn value() -> *mut T {
+        std::ptr::null_mut()
+    }
+}
+
+impl Failed for ! {
+    fn value() -> ! {
+        unreachable!("a function that does not return cannot fail")
+    }
 }
 
 /// The text of a C string.

@@ -150,5 +150,5 @@ simulate! {
         }
     }
 
-    fn exit(status: c_int) -> c_int { process::exit(Exit::Code(status)) }
+    fn exit(status: c_int) -> ! { process::exit(Exit::Code(status)) }
 }
