@@ -15,8 +15,8 @@ INSTANCES_MAX = 3
 
 
 def pattern(symbol: str) -> str:
-    """The symbol without the hashes that change from build to build."""
-    return re.sub(r"17h[0-9a-f]{16}E.*|Cs[0-9A-Za-z]{8,}_", "*", symbol)
+    """The symbol without the hashes of crates, which change from build to build, and the back references, which move with them."""
+    return re.sub(r"(Cs[0-9A-Za-z]{8,11}_|B[0-9A-Za-z]{0,2}_|\.llvm\.\d+)+", "*", symbol)
 
 
 def profile(server, loads: list[tuple[int, str]], share: float) -> list[str]:
