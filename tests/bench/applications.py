@@ -147,7 +147,7 @@ def run(server, name, count):
     """Runs an application in a process of its own, so that its connections end with it. Returns its `requests`."""
     server.client.call("FLUSHALL", "SYNC")
     before = requests(server)
-    process = multiprocessing.Process(target=APPLICATIONS[name], args=(server.client_port, count))
+    process = multiprocessing.get_context("fork").Process(target=APPLICATIONS[name], args=(server.client_port, count))
     process.start()
     process.join()
     if process.exitcode:

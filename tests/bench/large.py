@@ -26,7 +26,7 @@ def ping(ports, longest):
 
 def run(server, words):
     request, longest = Client.encode(words), multiprocessing.Value("d", lock=False)
-    other = multiprocessing.Process(target=ping, args=(server.core_ports, longest), daemon=True)
+    other = multiprocessing.get_context("fork").Process(target=ping, args=(server.core_ports, longest), daemon=True)
     server.client.call("MEMORY", "PURGE")
     with open(f"/proc/{server.pid}/clear_refs", "w") as file:
         file.write("5")  # the peak starts anew

@@ -79,7 +79,7 @@ type step func(key, value string) error
 
 func newFeature(name string) *feature {
 	f := &feature{name: name}
-	for _, tag := range strings.Fields(os.Getenv("TAGS")) {
+	for tag := range strings.FieldsSeq(os.Getenv("TAGS")) {
 		f.keys = append(f.keys, tag+name)
 	}
 	return f
