@@ -144,11 +144,8 @@ impl Backlog {
     /// has to read.
     pub fn trim(&mut self, size: usize, needed: u64) {
         let keep_from = self.end().saturating_sub(size as u64).min(needed);
-        while self.blocks.front().is_some_and(|block| block.start + block.bytes.len() as u64 <= keep_from) {
-            if self.borrowed.front().is_some_and(|(start, _)| *start == self.start()) {
-                self.borrowed.pop_front();
-            }
-            self.blocks.pop_front();
+        while let Some(block) = self.blocks.pop_front_if(|it| it.start + it.bytes.len() as u64 <= keep_from) {
+            self.borrowed.pop_front_if(|(start, _)| *start == block.start);
         }
     }
 

@@ -110,9 +110,7 @@ impl SourcePause {
 
     /// Forgets the acknowledgements that cannot have begun the pause, since the stream has grown to `offset`.
     fn note_stream(&mut self, offset: u64) {
-        while self.acks.front().is_some_and(|(acked, _)| acked.saturating_add(self.lag_max) < offset) {
-            self.acks.pop_front();
-        }
+        while self.acks.pop_front_if(|(acked, _)| acked.saturating_add(self.lag_max) < offset).is_some() {}
     }
 
     /// Whether the pause is certain to be in its first half, which leaves the second for the claim.

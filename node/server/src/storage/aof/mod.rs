@@ -530,8 +530,8 @@ impl Aof {
 
     /// Notes that no crash can take away what is before `position`. Returns whether that is more than before.
     pub(super) fn set_durable(&mut self, position: u64) -> bool {
-        while self.sync_points.front().is_some_and(|(appended, _)| *appended <= position) {
-            self.synced_offset = self.sync_points.pop_front().map_or(0, |(_, offset)| offset);
+        while let Some((_, offset)) = self.sync_points.pop_front_if(|(appended, _)| *appended <= position) {
+            self.synced_offset = offset;
         }
         let has_grown = position > self.durable;
         self.durable = self.durable.max(position);
