@@ -1,7 +1,6 @@
 //! The command line. The `///` comments are the help texts.
 
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
 
 use clap::{ArgAction, Args, Parser, Subcommand, ValueEnum};
 use rdb::format::Family;
@@ -214,7 +213,7 @@ impl From<Format> for Family {
 
 /// A time without a zone is refused, because a wrong guess would cut off hours of writes.
 fn unix_seconds(text: &str) -> Result<u64, &'static str> {
-    let date = || Some(humantime::parse_rfc3339(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs());
+    let date = || u64::try_from(text.parse::<jiff::Timestamp>().ok()?.as_second()).ok();
     text.parse().ok().or_else(date).ok_or("give Unix seconds, or a time in UTC such as 2026-12-24T18:00:00Z")
 }
 
@@ -234,5 +233,8 @@ mod tests {
         let times =
             ["86400", "1970-01-02T00:00:00Z", "1970-01-02 00:00:00"].map(|text| unix_seconds(text).ok());
         assert_eq!(times, [Some(86_400), Some(86_400), None]);
+        let times =
+            ["1970-01-02T09:00:00+09:00", "1970-01-02T00:00:00.9Z", "1969-12-31T00:00:00Z", "1970-01-02"];
+        assert_eq!(times.map(|text| unix_seconds(text).ok()), [Some(86_400), Some(86_400), None, None]);
     }
 }

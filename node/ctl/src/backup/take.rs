@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{BufRead, Write};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::SystemTime;
 
 use base::{SLOT_COUNT, Slot};
 use client::encode_command;
@@ -53,7 +52,7 @@ pub fn take(session: &mut Session, folder: &Path, dry_run: bool) -> Result<()> {
         return Ok(());
     }
     prepare(folder)?;
-    let time = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let time = format!("{:.0}", jiff::Timestamp::now());
     let mut job = Job {
         folder,
         parts: Vec::new(),

@@ -4,7 +4,7 @@
 //! anything off.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use config::{Config, MismatchedFiles};
 use recovery::{Directory, Home, Log, NewRun, Plan, Refusal, Role, Source, Step, entries, name_of, plan};
@@ -196,7 +196,7 @@ impl Findings {
         let Some(base) = &log.base else { return Ok(()) };
         let time = self.add_file(base, false)?.aux.get("ctime").and_then(|time| time.parse::<u32>().ok());
         if let Some(time) = time.filter(|time| to.is_some_and(|to| to < u64::from(*time))) {
-            let date = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.into()));
+            let date = jiff::Timestamp::UNIX_EPOCH + Duration::from_secs(time.into());
             self.losses
                 .push(format!("{} was written at {date}, and the AOF has no earlier state.", base.display()));
         }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use jiff::fmt::friendly::{SpanParser, SpanPrinter};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 
 pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&humantime::format_duration(*duration))
+    serializer.collect_str(&SpanPrinter::new().unsigned_duration_to_string(duration))
 }
 
 pub fn deserialize<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Duration, D::Error> {
-    humantime::parse_duration(&String::deserialize(deserializer)?).map_err(Error::custom)
+    SpanParser::new().parse_unsigned_duration(String::deserialize(deserializer)?).map_err(Error::custom)
 }
