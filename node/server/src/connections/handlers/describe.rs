@@ -37,7 +37,10 @@ pub fn describe(core: &Core, client: &Client) -> String {
         core.blocked.get(session).map_or(0, |blocked| blocked.words().iter().map(|arg| arg.len()).sum());
     let (input, input_memory) = (client.input_len(), client.input_memory());
     let sending = client.sending_len();
-    let overflow = client.unsent().saturating_sub(REPLY_BUFFER);
+    let stream =
+        if client.is_replica() { core.replication.unsent_to_replica(client.index()) as usize } else { 0 };
+    let unsent = client.unsent() + stream;
+    let overflow = unsent.saturating_sub(REPLY_BUFFER);
     let subscriptions = |kind| core.pubsub.number(client.index(), kind);
     let (bytes_in, bytes_out, commands) = client.totals();
     let last = client.last_command();
@@ -66,11 +69,11 @@ pub fn describe(core: &Core, client: &Client) -> String {
     // A reply buffer is used for one batch of replies only, so its peak is its present content.
     line.number("rbs", client.ready().capacity());
     line.number("rbp", client.ready().len());
-    line.number("obl", client.unsent() - overflow);
+    line.number("obl", unsent - overflow);
     line.number("oll", overflow.div_ceil(REPLY_BUFFER));
     line.number("omem", overflow);
-    line.number("tot-mem", memory_of(core, client));
-    line.text("events", if sending > 0 { "rw" } else { "r" });
+    line.number("tot-mem", memory_of(core, client) + stream);
+    line.text("events", if sending + stream > 0 { "rw" } else { "r" });
     line.text("cmd", last.map_or_else(|| "NULL".to_owned(), |command| command.full_name()));
     line.text("user", client.user().name());
     line.number("redir", core.tracking.redirection(client.index()));
