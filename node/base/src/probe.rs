@@ -71,6 +71,8 @@ marks! {
     AnswersAreJoined,
     /// The replication thread takes the connection of a replica from its core.
     ReplicaIsLent,
+    /// A core that writes finds a replica of the process above its hard output buffer limit.
+    WriterDropsSlowReplica,
     /// A forwarded read is answered while other replies wait for the logs of siblings.
     ReadOvertakesShares,
     /// The barrier of a slot move waits behind postponed commands.

@@ -110,6 +110,36 @@ fn such_a_replica_is_closed_at_its_limit_although_its_core_is_idle() {
 }
 
 #[test]
+fn nor_does_the_hard_limit_wait_for_a_core_that_is_busy() {
+    let (master, _replica) = pair();
+    let (_idle, mut writer) = (idle_replica(&master, master.client_on(1), ""), master.client_on(0));
+    let limits = "CONFIG SET repl-backlog-size 1mb client-output-buffer-limit \"replica 4mb 0 0\"";
+    expect(&mut writer, limits, "+OK");
+    let _slow = master.stall(1, "1000");
+    // The socket buffers take some of it.
+    for _ in 0..64 {
+        assert_eq!(writer.call(&["SET", "b", &"v".repeat(1 << 20)]), Value::ok());
+        expect(&mut writer, "WAIT 1 0", ":1");
+    }
+    assert_eq!(master.process.log().matches("output buffer limits").count(), 1);
+    assert_eq!(master.core(0).info("client_output_buffer_limit_disconnections"), "1");
+    let held: u64 = master.core(0).info_number("mem_total_replication_buffers");
+    assert!(held < 8 << 20, "{held}");
+}
+
+#[test]
+fn the_output_of_a_replica_includes_the_stream_that_it_has_not_read() {
+    let master = Server::start(3, &[]);
+    let (mut replica, mut client) = (master.client(), master.client());
+    replica.send(b"SYNC\r\n");
+    wait_until("it is online", || client.line("INFO replication").text().contains("state=online"));
+    assert_eq!(client.call(&["SET", "b", &"v".repeat(64 << 20)]), Value::ok());
+    for field in ["omem", "tot-mem"] {
+        wait_until(field, || (32 << 20..65 << 20).contains(&replica_field(&mut client, field)));
+    }
+}
+
+#[test]
 fn no_reply_becomes_part_of_the_stream() {
     let (master, _replica) = pair();
     let requests =

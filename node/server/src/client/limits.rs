@@ -21,8 +21,13 @@ const PUBLISHED_STEPS: u64 = 8;
 
 /// Closes a client that exceeds its output buffer limit, because it does not read fast enough.
 pub fn close_slow_reader(client: &mut Client) {
-    warning!("Client {} closed for overcoming of output buffer limits.", client.endpoint.peer);
+    log_slow_reader(&client.endpoint.peer);
     client.shut();
+}
+
+/// Logs that for the client at `peer`.
+pub fn log_slow_reader(peer: &str) {
+    warning!("Client {peer} closed for overcoming of output buffer limits.");
 }
 
 impl Client {

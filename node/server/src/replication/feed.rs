@@ -2,6 +2,7 @@
 //!
 //! With several cores, that of the process is left to the replication thread (`process::sender`).
 
+use base::probe::{self, Mark};
 use commands::{Args, table};
 use config::{BufferLimit, Config};
 use runtime::executor;
@@ -10,6 +11,7 @@ use runtime::ring::ClientRing;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
+use crate::client::limits::log_slow_reader;
 use crate::client::subscriber_rules::log_reply_to_replica;
 use crate::connections::permissions::check_permissions;
 use crate::coordinator::{Cores, distinct};
@@ -122,8 +124,7 @@ impl Replication {
     /// Bytes of its stream that the replica at `index` has not been sent. They count toward its output buffer limit.
     pub fn unsent_to_replica(&self, index: u32) -> u64 {
         self.read(self.scope_of(index), |stream| {
-            let replica = stream.replicas.find(self.core, index).filter(|replica| replica.reads_backlog());
-            replica.map_or(0, |replica| stream.offset().saturating_sub(replica.cursor))
+            stream.replicas.find(self.core, index).map_or(0, |replica| replica.unsent(stream.offset()))
         })
     }
 
@@ -182,18 +183,25 @@ fn queue_replicas(core: &mut Core) {
 /// Tells those who serve the replicas of the process that its stream has changed. News that `is_urgent` does not wait for a poll.
 fn announce_process_change(core: &mut Core, is_urgent: bool) {
     let (process, config, mut cores) = (&core.replication.process, core.env.config(), Cores::new());
-    let BufferLimit { hard_bytes, soft_bytes, .. } = replica_output_limit(config);
+    let limit = replica_output_limit(config);
     let event_fd = process.with(|shared| {
-        shared.stream.trim(config.replication.repl_backlog_size);
         let (offset, mut is_lent) = (shared.offset(), false);
-        for replica in shared.stream.replicas.connections() {
-            let unsent = if replica.reads_backlog() { offset.saturating_sub(replica.cursor) } else { 0 };
-            let is_over_limit = [hard_bytes, soft_bytes].iter().any(|limit| (1..=unsent).contains(limit));
-            let needs_core =
-                !shared.sender.is_running() || is_over_limit || replica.stage == ReplicaState::Dropped;
+        for replica in shared.stream.replicas.connections_mut() {
+            let unsent = replica.unsent(offset) as usize;
+            // Its own core may be busy for long, while the others go on writing.
+            if limit.is_over_hard(unsent) {
+                probe::mark(Mark::WriterDropsSlowReplica);
+                log_slow_reader(&replica.name());
+                core.telemetry.count_output_buffer_disconnection();
+                replica.stage = ReplicaState::Dropped;
+            }
+            let needs_core = !shared.sender.is_running()
+                || limit.is_over_soft(unsent)
+                || replica.stage == ReplicaState::Dropped;
             cores.extend(needs_core.then_some(replica.core));
             is_lent |= replica.traffic.is_some();
         }
+        shared.stream.trim(config.replication.repl_backlog_size);
         is_lent.then(|| shared.sender.note_change(is_urgent)).flatten()
     });
     event_fd.into_iter().for_each(executor::signal);

@@ -219,6 +219,11 @@ impl Replica {
         self.is_online() || self.stage == ReplicaState::Receiving && !self.snapshot_only
     }
 
+    /// The bytes that the backlog keeps for it, if the stream ends at `offset`.
+    pub(super) fn unsent(&self, offset: u64) -> u64 {
+        if self.reads_backlog() { offset.saturating_sub(self.cursor) } else { 0 }
+    }
+
     /// The address at which it accepts clients.
     pub fn address(&self) -> (String, u16) {
         (self.ip.clone(), self.port)

@@ -168,7 +168,7 @@ impl Thread {
             self.links.insert(connection.socket.as_raw_fd(), Link::new(id, connection));
         }
         let (now_ms, mut has_acks) = (self.process.clock().now_ms(), false);
-        for link in self.links.values_mut() {
+        for link in self.links.values_mut().filter(|link| !link.is_over) {
             has_acks |= link.run_requests(&mut shared.stream, now_ms);
             cores.extend(link.follow(&mut shared.stream));
         }
