@@ -146,6 +146,16 @@ impl Machine {
                 self.cores.set(most_cores);
                 continue;
             }
+            // So is one that would remove an outdated AOF, unless a later save exists. Simulated files have no times to show that.
+            let needs_aof = |line: &String| line.contains("while the AOF was off. Start once with cores");
+            if code == Some(1) && self.cores.get() < most_cores && process.log().iter().any(needs_aof) {
+                let is_without_aof = |end: &End| end.machine == self.index && end.files.aof != Aof::On;
+                if world.history.borrow().ends.iter().any(is_without_aof) {
+                    kernel::count("a start with fewer cores is refused after the AOF was off");
+                    self.cores.set(most_cores);
+                    continue;
+                }
+            }
             // Only now, having been told, does the operator give up what the files lack.
             if code == Some(1) && process.log().iter().any(|line| line.contains("promoted before its AOF")) {
                 kernel::count("the start of a replica that was promoted too early is refused");
