@@ -43,12 +43,14 @@ pub(crate) struct Offer {
     is_stored: bool,
     /// Whether the master has said that it has taken the slot.
     pub(crate) is_taken: bool,
+    /// Whether the source was in another shard. It joins this one if it gives up its last slot.
+    is_from_other_shard: bool,
 }
 
 impl Offer {
     /// An offer that was read from `nodes.conf`.
     pub(crate) fn stored(from: NodeIndex, is_final: bool, now: u64) -> Offer {
-        Offer { from, since: now, is_final, is_stored: true, is_taken: false }
+        Offer { from, since: now, is_final, is_stored: true, is_taken: false, is_from_other_shard: false }
     }
 }
 
@@ -98,7 +100,9 @@ impl Cluster {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
             self.forget_grant(slot);
-            let offer = Offer { from, since: now, is_final, is_stored: false, is_taken: false };
+            let is_from_other_shard = !self.same_shard(from, self.me);
+            let offer =
+                Offer { from, since: now, is_final, is_stored: false, is_taken: false, is_from_other_shard };
             self.slots.offers.insert(slot, offer);
             self.offers_changed();
         }
@@ -133,7 +137,7 @@ impl Cluster {
             let has_won = |owner: NodeIndex| {
                 let node = &self.nodes[owner];
                 self.is_second_master(owner)
-                    && !self.same_shard(owner, offer.from)
+                    && (offer.is_from_other_shard || !self.same_shard(owner, offer.from))
                     && node.is_master()
                     && node.config_epoch > self.nodes[old_master].config_epoch
             };

@@ -173,6 +173,13 @@ fn the_replica_of_an_emptied_master_is_not_elected() {
     }
 }
 
+/// With `--small`. The source joined the target's shard. After two failovers at once, the later winner took the imported slots,
+/// whose keys it had deleted, from the earlier one.
+#[test]
+fn an_offer_yields_to_an_earlier_successor_although_its_source_has_joined_the_shard() {
+    check_moves(9_576_351, Options { masters: 5, replicas: 1, ..Options::of_seed(9_576_351) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {
