@@ -60,9 +60,18 @@ impl BufferLimit {
         self.hard_bytes > 0 && beyond_buffer(waiting) > self.hard_bytes
     }
 
-    /// Whether a client with this many pending bytes must be closed if that continues.
-    pub fn is_over_soft(&self, waiting: usize) -> bool {
-        self.soft_bytes > 0 && beyond_buffer(waiting) > self.soft_bytes
+    /// Whether a client with this many pending bytes must be closed now. Notes in `over_soft_ms` since when it has been above
+    /// the soft limit, or 0 if it is not.
+    #[inline]
+    pub fn is_exceeded(&self, waiting: usize, over_soft_ms: &mut u64, now_ms: u64) -> bool {
+        let is_over_soft = self.soft_bytes > 0 && beyond_buffer(waiting) > self.soft_bytes;
+        *over_soft_ms = match (is_over_soft, *over_soft_ms) {
+            (false, _) => 0,
+            (true, 0) => now_ms,
+            (true, since) => since,
+        };
+        self.is_over_hard(waiting)
+            || is_over_soft && now_ms.saturating_sub(*over_soft_ms) >= self.soft_seconds * 1000
     }
 }
 

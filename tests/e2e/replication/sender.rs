@@ -110,21 +110,47 @@ fn such_a_replica_is_closed_at_its_limit_although_its_core_is_idle() {
 }
 
 #[test]
-fn nor_does_the_hard_limit_wait_for_a_core_that_is_busy() {
+fn nor_does_a_limit_wait_for_a_core_that_is_busy() {
+    for limit in ["4mb 0 0", "0 4mb 0"] {
+        let (master, _replica) = pair();
+        let (_idle, mut writer) = (idle_replica(&master, master.client_on(1), ""), master.client_on(0));
+        let limits =
+            format!("CONFIG SET repl-backlog-size 1mb client-output-buffer-limit \"replica {limit}\"");
+        expect(&mut writer, &limits, "+OK");
+        let _slow = master.stall(1, "1000");
+        // The socket buffers take some of it.
+        for _ in 0..64 {
+            assert_eq!(writer.call(&["SET", "b", &"v".repeat(1 << 20)]), Value::ok());
+            expect(&mut writer, "WAIT 1 0", ":1");
+        }
+        assert_eq!(master.process.log().matches("output buffer limits").count(), 1, "{limit}");
+        assert_eq!(master.core(0).info("client_output_buffer_limit_disconnections"), "1");
+        let held: u64 = master.core(0).info_number("mem_total_replication_buffers");
+        assert!(held < 8 << 20, "{limit}: {held}");
+    }
+}
+
+#[test]
+fn the_time_above_the_soft_limit_runs_out_without_a_further_write() {
     let (master, _replica) = pair();
     let (_idle, mut writer) = (idle_replica(&master, master.client_on(1), ""), master.client_on(0));
-    let limits = "CONFIG SET repl-backlog-size 1mb client-output-buffer-limit \"replica 4mb 0 0\"";
-    expect(&mut writer, limits, "+OK");
+    let limits = "repl-ping-replica-period 1000 client-output-buffer-limit \"replica 0 4mb 3\"";
+    expect(&mut writer, &format!("CONFIG SET repl-backlog-size 1mb {limits}"), "+OK");
     let _slow = master.stall(1, "1000");
-    // The socket buffers take some of it.
-    for _ in 0..64 {
-        assert_eq!(writer.call(&["SET", "b", &"v".repeat(1 << 20)]), Value::ok());
-        expect(&mut writer, "WAIT 1 0", ":1");
-    }
-    assert_eq!(master.process.log().matches("output buffer limits").count(), 1);
-    assert_eq!(master.core(0).info("client_output_buffer_limit_disconnections"), "1");
-    let held: u64 = master.core(0).info_number("mem_total_replication_buffers");
-    assert!(held < 8 << 20, "{held}");
+    assert_eq!(writer.call(&["SET", "b", &"v".repeat(32 << 20)]), Value::ok());
+    wait_until("it is closed", || master.process.log().contains("output buffer limits"));
+}
+
+#[test]
+fn a_silent_replica_times_out_while_its_core_is_busy() {
+    let (master, _replica) = pair();
+    let (mut silent, mut writer) = (idle_replica(&master, master.client_on(1), ""), master.client_on(0));
+    expect(&mut writer, "PUBLISH news 1", ":0");
+    while !silent.read().unwrap().to_string().contains("news") {}
+    expect(&mut writer, "CONFIG SET repl-timeout 3", "+OK");
+    let _slow = master.stall(1, "1000");
+    wait_until("it times out", || master.process.log().contains("timedout replica (streaming sync)"));
+    await_end(silent, "it has timed out");
 }
 
 #[test]

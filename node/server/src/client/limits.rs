@@ -34,14 +34,7 @@ impl Client {
     /// Whether `unsent` bytes exceed the hard limit, or have exceeded the soft limit for too long.
     #[inline]
     pub fn exceeds(&mut self, limit: BufferLimit, unsent: usize, now_ms: u64) -> bool {
-        let is_over_soft = limit.is_over_soft(unsent);
-        self.soft_limit_ms = match (is_over_soft, self.soft_limit_ms) {
-            (false, _) => 0,
-            (true, 0) => now_ms,
-            (true, since) => since,
-        };
-        limit.is_over_hard(unsent)
-            || is_over_soft && now_ms.saturating_sub(self.soft_limit_ms) >= limit.soft_seconds * 1000
+        limit.is_exceeded(unsent, &mut self.soft_limit_ms, now_ms)
     }
 }
 

@@ -6,27 +6,25 @@ use crate::client::connection::{Client, Role};
 use crate::client::limits::{can_be_evicted, close_slow_reader};
 use crate::connections::handlers::describe::memory_of;
 use crate::core::Core;
-use crate::replication;
 
 /// As in Valkey. Otherwise anybody who can connect could fill the memory with NOAUTH errors.
 const LIMIT_WITHOUT_LOGIN: BufferLimit = BufferLimit { hard_bytes: 1024, soft_bytes: 0, soft_seconds: 0 };
 
-/// Closes a client whose unsent replies exceed its output buffer limit.
+/// Closes a client whose unsent replies exceed its output buffer limit. `replication::limits` does that for replicas.
 #[inline]
-pub(super) fn check_output(core: &mut Core, index: u32) {
-    let Core { env, clients, .. } = core;
-    let Some(client) = clients.get(index).filter(|client| client.partner().is_none()) else { return };
-    let (unsent, limit) = match client.role() {
-        Role::Replica => replica_backlog(core, index),
-        _ if client.has_never_logged_in() => (client.unsent() as u64, LIMIT_WITHOUT_LOGIN),
-        _ => (
-            (client.unsent() + client.stored_replies()) as u64,
+pub(super) fn check_output(Core { env, clients, telemetry, .. }: &mut Core, index: u32) {
+    let Some(client) = clients.get_mut(index).filter(|one| one.partner().is_none() && !one.is_replica())
+    else {
+        return;
+    };
+    let (unsent, limit) = match client.has_never_logged_in() {
+        true => (client.unsent(), LIMIT_WITHOUT_LOGIN),
+        false => (
+            client.unsent() + client.stored_replies(),
             env.config().limits.client_output_buffer_limit[client.class()],
         ),
     };
-    let Core { env, clients, telemetry, .. } = core;
-    let Some(client) = clients.get_mut(index) else { return };
-    if client.exceeds(limit, unsent as usize, env.steady_ms()) && !client.is_closed() {
+    if client.exceeds(limit, unsent, env.steady_ms()) && !client.is_closed() {
         close_slow_reader(client);
         telemetry.count_output_buffer_disconnection();
     }
@@ -45,11 +43,6 @@ pub fn limit_transaction(core: &mut Core, client: &mut Client, start: usize, mar
             core.telemetry.count_output_buffer_disconnection();
         }
     }
-}
-
-/// The bytes of the stream that the replica at `index` has yet to get, and their limit.
-fn replica_backlog(core: &Core, index: u32) -> (u64, BufferLimit) {
-    (core.replication.unsent_to_replica(index), replication::replica_output_limit(core.env.config()))
 }
 
 /// Closes clients that were idle for `timeout` seconds, and those that have exceeded a soft output buffer limit for too

@@ -12,12 +12,13 @@ use crate::client::subscriber_rules::STREAM_AND_KEYS;
 use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::process::env::Env;
+use crate::replication::limits::replica_output_limit;
 use crate::replication::process::is_whole;
 use crate::replication::replicas::{
     Filter, KEEPS_FILES, MEMBER_CAPABILITY, NODE_CAPABILITY, PROCESS_CAPABILITY, Readiness, Replica,
     ReplicaState,
 };
-use crate::replication::{Replication, Scope, Stream, replica_output_limit};
+use crate::replication::{Replication, Scope, Stream};
 
 /// Replicas up to this version do not execute a SETSLOT that their master sends.
 const LAST_WITHOUT_SET_SLOT: [u8; 3] = [7, 2, u8::MAX];

@@ -26,8 +26,7 @@ pub fn cron(core: &mut Core) {
     core.replication.seconds += 1;
     for &scope in core.replication.scopes() {
         ping_replicas(core, scope, is_ping_due);
-        drop_dead_replicas(core, scope);
-        core.replication.trim_backlog(scope, &core.env);
+        drop_failing_replicas(core, scope);
         core.replication.free_backlog_if_idle(&core.env, scope);
     }
     count_traffic(core);
@@ -136,21 +135,17 @@ fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
     });
 }
 
-fn drop_dead_replicas(core: &mut Core, scope: Scope) {
-    let timeout_ms = u64::from(core.env.config().replication.repl_timeout) * 1000;
-    let dead: Vec<Replica> = core.replication.read(scope, |stream| {
-        stream
-            .replicas
-            .of_core(core.env.index())
-            .filter(|replica| {
-                replica.is_dead(core.env.steady_ms(), timeout_ms) || stream.replicas.is_abandoned(replica)
-            })
-            .cloned()
-            .collect()
+/// Closes the replicas that are silent, or have been above their soft limit for too long.
+fn drop_failing_replicas(core: &mut Core, scope: Scope) {
+    let Core { env, replication, telemetry, .. } = core;
+    let has_dropped = replication.change(scope, |stream| {
+        let before = stream.replicas.len();
+        stream.drop_silent_replicas(env);
+        stream.limit_output(env, telemetry);
+        stream.replicas.len() < before
     });
-    for replica in dead {
-        let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
-        warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
-        core.clients.close(replica.index);
+    match scope {
+        Scope::Core => replication.has_new_data |= has_dropped,
+        Scope::Process => replication.has_process_news |= has_dropped,
     }
 }

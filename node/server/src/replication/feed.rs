@@ -2,37 +2,26 @@
 //!
 //! With several cores, that of the process is left to the replication thread (`process::sender`).
 
-use base::probe::{self, Mark};
 use commands::{Args, table};
-use config::{BufferLimit, Config};
 use runtime::executor;
 use runtime::log::{notice, routine_warning, warning};
 use runtime::ring::ClientRing;
 
 use crate::client::Clients;
 use crate::client::connection::Client;
-use crate::client::limits::log_slow_reader;
 use crate::client::subscriber_rules::log_reply_to_replica;
 use crate::connections::permissions::check_permissions;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_due_full_sync;
-use crate::replication::replicas::ReplicaState;
-use crate::replication::{Replication, Scope, answer_waits};
+use crate::replication::process::Shared;
+use crate::replication::replicas::{Replica, ReplicaState};
+use crate::replication::{Replication, Scope, Stream, answer_waits};
 use crate::telemetry::Traffic;
 
 /// Maximum bytes of the stream handed to the ring at once for one replica.
 const SEND_BYTES: usize = 1024 * 1024;
-
-/// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
-/// that far.
-pub fn replica_output_limit(config: &Config) -> BufferLimit {
-    let limit = config.limits.client_output_buffer_limit[1];
-    let least = config.replication.repl_backlog_size;
-    let at_least = |bytes: u64| if bytes == 0 { 0 } else { bytes.max(least) };
-    BufferLimit { hard_bytes: at_least(limit.hard_bytes), soft_bytes: at_least(limit.soft_bytes), ..limit }
-}
 
 /// Publishes the journal, queues the replicas if there is something to send, and trims the backlog.
 /// Called once per event loop iteration.
@@ -164,74 +153,58 @@ impl Replication {
 
 /// Queues all replicas, so that the event loop sends them what is new.
 fn queue_replicas(core: &mut Core) {
-    let replication = &mut core.replication;
     // A failover compares offsets, so the stream must not grow during a pause.
-    let asks = replication.ack_requested && !core.pause.is_on();
+    let asks = core.replication.ack_requested && !core.pause.is_on();
     if asks {
-        replication.ask_for_acks_now();
+        core.replication.ask_for_acks_now();
     }
+    let Core { env, clients, replication, telemetry, .. } = core;
     if std::mem::take(&mut replication.has_new_data) {
-        replication.trim_backlog(Scope::Core, &core.env);
-        replication.replicas().iter().for_each(|replica| core.clients.queue_flush(replica.index));
+        replication.stream.limit_output(env, telemetry);
+        queue_own_replicas(&replication.stream, env, clients);
     }
     if std::mem::take(&mut replication.has_process_news) {
-        let is_urgent = asks || replication.process.clear_until().is_some();
-        announce_process_change(core, is_urgent);
+        announce_process_change(core, asks);
     }
 }
 
-/// Tells those who serve the replicas of the process that its stream has changed. News that `is_urgent` does not wait for a poll.
-fn announce_process_change(core: &mut Core, is_urgent: bool) {
-    let (process, config, mut cores) = (&core.replication.process, core.env.config(), Cores::new());
-    let limit = replica_output_limit(config);
-    let event_fd = process.with(|shared| {
-        let (offset, mut is_lent) = (shared.offset(), false);
-        for replica in shared.stream.replicas.connections_mut() {
-            let unsent = replica.unsent(offset) as usize;
-            // Its own core may be busy for long, while the others go on writing.
-            if limit.is_over_hard(unsent) {
-                probe::mark(Mark::WriterDropsSlowReplica);
-                log_slow_reader(&replica.name());
-                core.telemetry.count_output_buffer_disconnection();
-                replica.stage = ReplicaState::Dropped;
-            }
-            let needs_core = !shared.sender.is_running()
-                || limit.is_over_soft(unsent)
-                || replica.stage == ReplicaState::Dropped;
-            cores.extend(needs_core.then_some(replica.core));
-            is_lent |= replica.traffic.is_some();
+/// Tells those who serve the replicas of the process that its stream has changed. If it `asks` for acknowledgements, that
+/// does not wait for a poll.
+fn announce_process_change(core: &mut Core, asks: bool) {
+    let Core { env, clients, replication, telemetry, .. } = core;
+    let (is_urgent, mut siblings) = (asks || replication.process.clear_until().is_some(), Cores::new());
+    let event_fd = replication.process.with(|Shared { stream, sender, .. }| {
+        stream.limit_output(env, telemetry);
+        let needs_core = |replica: &&Replica| !sender.is_running() || replica.stage == ReplicaState::Dropped;
+        siblings = distinct(stream.replicas.connections().filter(needs_core).map(|replica| replica.core));
+        if siblings.extract_if(.., |one| *one == env.index()).count() > 0 {
+            queue_own_replicas(stream, env, clients);
         }
-        shared.stream.trim(config.replication.repl_backlog_size);
-        is_lent.then(|| shared.sender.note_change(is_urgent)).flatten()
+        let is_lent = stream.replicas.connections().any(|replica| replica.traffic.is_some());
+        is_lent.then(|| sender.note_change(is_urgent)).flatten()
     });
     event_fd.into_iter().for_each(executor::signal);
-    for other in distinct(cores) {
-        match other == core.env.index() {
-            true => queue_process_replicas(core),
-            false => core.replication.process.tell(core.env.process(), other),
-        }
-    }
+    siblings.into_iter().for_each(|sibling| replication.process.tell(env.process(), sibling));
 }
 
 /// Acts on what another thread has told this core of the replicas of the process.
 #[inline]
 pub fn take_news(core: &mut Core) {
-    if core.replication.process.take_news(core.env.index()) {
-        queue_process_replicas(core);
+    let Core { env, clients, replication, .. } = core;
+    if replication.process.take_news(env.index()) {
+        replication.process.with(|shared| queue_own_replicas(&shared.stream, env, clients));
         answer_waits(core);
     }
 }
 
-/// Has the event loop look at the replicas of the process that this core has accepted.
-fn queue_process_replicas(core: &mut Core) {
-    core.replication.process.with(|shared| {
-        for replica in shared.stream.replicas.connections().filter(|it| it.core == core.env.index()) {
-            match replica.stage {
-                ReplicaState::Dropped => core.clients.close(replica.index),
-                _ => core.clients.queue_flush(replica.index),
-            }
+/// Has the event loop look at the replicas of `stream` that this core has accepted, and closes those that are dropped.
+fn queue_own_replicas(stream: &Stream, env: &Env, clients: &mut Clients) {
+    for replica in stream.replicas.connections().filter(|replica| replica.core == env.index()) {
+        match replica.stage {
+            ReplicaState::Dropped => clients.close(replica.index),
+            _ => clients.queue_flush(replica.index),
         }
-    });
+    }
 }
 
 /// Counts what the replication thread has done for the replicas of this core.

@@ -6,7 +6,7 @@
 //! - `stream`: the offset, the replication IDs and the backlog. Each core has a stream of its own keys, and for the
 //!   replicas of the ingress there is one of the whole process (`process`). The files for both take a [`Scope`].
 //! - `accept`: answers the handshake of a replica.
-//! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream.
+//! - `replicas`: the replicas of a stream and their progress. `feed` sends them the stream, within their `limits`.
 //! - `full_sync`: sends a snapshot to replicas that cannot resume.
 //! - `synchronous`: makes every reply wait for the in-sync replicas. Without it, `stalls` holds them after a stall.
 //! - `waits`: clients that wait for replicas, as in WAIT and WAITAOF. `moves`: the same for slots that move.
@@ -33,6 +33,7 @@ mod feed;
 mod full_sync;
 pub mod handlers;
 pub mod info;
+mod limits;
 mod moves;
 mod overruled;
 pub mod process;
@@ -59,7 +60,7 @@ pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
 pub use demotions::OTHER_MASTER;
-pub use feed::{count_traffic, push_stream, replica_output_limit, serve_replica, take_news};
+pub use feed::{count_traffic, push_stream, serve_replica, take_news};
 pub use overruled::keep_copy_if_due;
 pub use replicas::{KEEPS_FILES, MEMBER_CAPABILITY, PROCESS_CAPABILITY};
 use replication::Id;

@@ -60,7 +60,7 @@ pub enum ReplicaState {
     SnapshotSent,
     /// It receives the stream.
     Online,
-    /// It must synchronize again. The core that has its connection has yet to close it.
+    /// It must connect again. The core that has its connection has yet to close it.
     Dropped,
 }
 
@@ -112,6 +112,8 @@ pub struct Replica {
     pub(super) filter: Filter,
     /// Offset of the next byte to send to it.
     pub(super) cursor: u64,
+    /// Since when it has been above the soft output buffer limit, steady ms; 0 if it is not.
+    pub(super) over_soft_ms: u64,
     /// Set once the replication thread has its connection: what its core has yet to count.
     pub(super) traffic: Option<Traffic>,
     /// The offset it has applied. Until it says so, it may lack even the writes at offset 0, which came before the backlog.
