@@ -154,6 +154,19 @@ fn a_silent_replica_times_out_while_its_core_is_busy() {
 }
 
 #[test]
+fn a_replica_that_sends_a_long_request_is_closed_with_that_reason() {
+    let (master, _replica) = pair();
+    let requests = ["*2\r\n$8\r\nREPLCONF\r\n$99999999\r\n", "*99999999\r\n"];
+    for (count, start) in (1..).zip(requests) {
+        let mut replica = idle_replica(&master, master.client_on(1), "");
+        expect(&mut master.client(), "PUBLISH news 1", ":0");
+        while !replica.read().unwrap().to_string().contains("news") {}
+        replica.send(format!("{start}{}", "$1\r\nx\r\n".repeat(3000)).as_bytes());
+        wait_until(start, || master.process.log().matches("request is too long").count() == count);
+    }
+}
+
+#[test]
 fn the_output_of_a_replica_includes_the_stream_that_it_has_not_read() {
     let master = Server::start(3, &[]);
     let (mut replica, mut client) = (master.client(), master.client());

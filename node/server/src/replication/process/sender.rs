@@ -37,8 +37,9 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(3600);
 /// How much of the stream is taken for a replica at once. It is copied while no core can write to the stream.
 const COPY_BYTES: usize = 256 * 1024;
 
-/// A replica sends a few short words at a time, so the limits for clients without a login are enough.
-const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: false };
+/// A replica sends a few short words at a time. This many bytes of an incomplete request are kept.
+const REQUEST_MAX: usize = 16 * 1024;
+const LIMITS: Limits = Limits { bulk_max: i64::MAX, authenticated: true };
 
 /// When the thread looks at the stream again.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -234,7 +235,9 @@ impl Link {
         let refusal = loop {
             let bytes = &self.connection.input[done..];
             done += match self.parser.parse(bytes, &LIMITS) {
-                Ok(Parsed::Incomplete) => break None,
+                Ok(Parsed::Incomplete) => {
+                    break (bytes.len() > REQUEST_MAX).then(|| "its request is too long".to_owned());
+                }
                 Ok(Parsed::Empty { consumed }) => {
                     stream.replicas.with_id(self.id).into_iter().for_each(|it| it.note_seen(now_ms));
                     consumed
