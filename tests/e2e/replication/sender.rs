@@ -77,7 +77,7 @@ fn wait_and_publish_do_not_need_a_busy_core_that_has_no_part_in_them() {
     let (master, _replica) = pair();
     let (mut writer, mut listener) = (master.client_on(0), master.client_on(1));
     expect(&mut writer, "SET b 0;WAIT 1 0", ":1");
-    expect(&mut listener, "PSUBSCRIBE other:*", "*[");
+    expect(&mut listener, "PSUBSCRIBE other:*;PSUBSCRIBE n*:old;PSUBSCRIBE *:new", "*[");
     let _slow = master.stall(1, "1000");
     expect(&mut writer, "SET b 1;WAIT 1 0", ":1");
     expect(&mut writer, "MULTI;INCR b;PUBLISH news 1;EXEC", "*[:2, :0]");

@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{PoisonError, RwLock};
 
+use commands::glob::{self, Case};
 use runtime::allocator;
 use store::hash::key_hash;
 
@@ -22,10 +23,44 @@ const PARTS: usize = 64;
 /// A pattern is known by at most so many of its first bytes.
 const PREFIX_MAX: usize = 32;
 
-/// The numbers of subscriptions by the hash of their name and by their core. A collision only costs a message that nobody gets.
+/// A lookup may run while gates are locked, so it matches at most so many patterns for one prefix and core, and no pattern or
+/// channel beyond this length.
+const MATCHED_MAX: usize = 8;
+const MATCHED_LEN_MAX: usize = 256;
+
+/// The subscriptions of one core that have the same name.
+#[derive(Default)]
+struct Subscriptions {
+    /// The number of those that count for any channel which has the name, or begins with it.
+    unmatched: u32,
+    /// The patterns of the others, with their numbers.
+    patterns: Vec<(Box<[u8]>, u32)>,
+}
+
+impl Subscriptions {
+    /// See [`Directory::count`]. Returns whether any are left.
+    fn count(&mut self, pattern: Option<&[u8]>, change: i32) -> bool {
+        let has_room = self.patterns.len() < MATCHED_MAX;
+        match (self.patterns.iter_mut().find(|(known, _)| Some(&known[..]) == pattern), pattern) {
+            (Some((_, count)), _) => *count = count.wrapping_add_signed(change),
+            (None, Some(pattern)) if change > 0 && has_room => self.patterns.push((pattern.into(), 1)),
+            (None, _) => self.unmatched = self.unmatched.wrapping_add_signed(change),
+        }
+        self.patterns.retain(|(_, count)| *count > 0);
+        self.unmatched > 0 || !self.patterns.is_empty()
+    }
+
+    fn may_get(&self, channel: &[u8]) -> bool {
+        self.unmatched > 0
+            || channel.len() > MATCHED_LEN_MAX
+            || self.patterns.iter().any(|(pattern, _)| glob::matches(pattern, channel, Case::Sensitive))
+    }
+}
+
+/// The subscriptions by the hash of their name and by their core. A collision only costs a message that nobody gets.
 #[derive(Default)]
 #[repr(align(64))]
-struct Part(RwLock<BTreeMap<(u64, u16), u32>>);
+struct Part(RwLock<BTreeMap<(u64, u16), Subscriptions>>);
 
 /// The subscriptions of all cores. The name of a pattern is the text before its first special character.
 pub struct Directory {
@@ -62,19 +97,18 @@ impl Directory {
         if ingress && kind != Kind::Shard {
             add_to(&self.of_ingress[usize::from(core)]);
         }
-        let hash = if kind == Kind::Pattern {
+        let (hash, pattern) = if kind == Kind::Pattern {
             let len = name.iter().take(PREFIX_MAX).take_while(|byte| !b"*?[\\".contains(byte)).count();
             add_to(&self.patterns[len]);
-            prefix_hash(&name[..len])
+            let needs_match = name[len..] != *b"*" && name.len() <= MATCHED_LEN_MAX;
+            (prefix_hash(&name[..len]), needs_match.then_some(name))
         } else {
-            key_hash(name)
+            (key_hash(name), None)
         };
         add_to(&self.counters[hash as usize % COUNTERS]);
         let mut part = self.parts[hash as usize % PARTS].0.write().unwrap_or_else(PoisonError::into_inner);
         allocator::shared(|| {
-            let count = part.entry((hash, core)).or_default();
-            *count = count.wrapping_add_signed(change);
-            if *count == 0 {
+            if !part.entry((hash, core)).or_default().count(pattern, change) {
                 part.remove(&(hash, core));
             }
         });
@@ -106,7 +140,8 @@ impl Directory {
         let mut cores = Cores::new();
         for hash in hashes.filter(|hash| self.counters[*hash as usize % COUNTERS].load(SeqCst) > 0) {
             let part = self.parts[hash as usize % PARTS].0.read().unwrap_or_else(PoisonError::into_inner);
-            cores.extend(part.range((hash, 0)..=(hash, u16::MAX)).map(|((_, core), _)| *core));
+            let found = part.range((hash, 0)..=(hash, u16::MAX)).filter(|(_, all)| all.may_get(channel));
+            cores.extend(found.map(|((_, core), _)| *core));
         }
         distinct(cores)
     }
@@ -157,6 +192,11 @@ mod tests {
             (&format!("{long}*"), &format!("{long}y"), true),
             ("other:*", "news", false),
             ("news.*", "news", false),
+            ("news", "news.old", false),
+            ("*:old", "news:new", false),
+            ("__keyevent@*__:expired", "__keyevent@0__:expired", true),
+            ("__keyevent@*__:expired", "__keyevent@0__:set", false),
+            (&format!("{long}*"), &format!("{}y", &long[1..]), false),
         ] {
             let (directory, pattern, channel) =
                 (Directory::default(), pattern.as_bytes(), channel.as_bytes());
@@ -165,5 +205,25 @@ mod tests {
             directory.count(0, Kind::Pattern, pattern, true, -1);
             assert!(directory.cores_for(channel).is_empty());
         }
+    }
+
+    #[test]
+    fn no_pattern_is_missed_among_more_than_are_matched() {
+        let (directory, mut random) = (Directory::default(), base::Random::new(1));
+        let mut counts = [0; 2 * MATCHED_MAX];
+        let change = |number: usize, by| {
+            directory.count(0, Kind::Pattern, format!("news.*.{number}").as_bytes(), true, by)
+        };
+        for _ in 0..10_000 {
+            let number = random.below(counts.len() as u64) as usize;
+            let by = if counts[number] == 0 || random.below(3) == 0 { 1 } else { -1 };
+            counts[number] += by;
+            change(number, by);
+            for number in (0..counts.len()).filter(|number| counts[*number] > 0) {
+                assert_eq!(directory.cores_for(format!("news.x.{number}").as_bytes())[..], [0]);
+            }
+        }
+        (0..counts.len()).for_each(|number| (0..counts[number]).for_each(|_| change(number, -1)));
+        assert!(directory.parts.iter().all(|part| part.0.read().unwrap().is_empty()));
     }
 }
