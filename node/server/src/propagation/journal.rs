@@ -12,7 +12,6 @@
 use std::mem;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Mutex, PoisonError};
 
 use aof::{Digest, StreamPoint};
 use base::{Slot, key_slot, probe};
@@ -38,7 +37,7 @@ pub type Feed<'a> = &'a mut dyn FnMut(&[Segment<'_>], DatabaseSpan);
 
 /// Whole batches, or the share of a core in a transaction. Any core may drop it, so its memory is counted on none.
 #[derive(Default)]
-struct Record {
+pub struct Record {
     bytes: Vec<u8>,
     /// The step, the databases, the length and the marks of each command of a share, or of each run of batches.
     runs: SmallVec<(u64, DatabaseSpan, usize, Targets), 2>,
@@ -96,18 +95,17 @@ struct Progress {
     is_waiting: AtomicBool,
 }
 
-/// The records that the cores of a process have published, and that wait for others.
+/// The records that the cores of a process have published, and that wait for others. The lock of the stream protects them.
+pub type Published = Merge<Record>;
+
+/// How far the cores of a process have got. They read it without that lock.
 pub struct Journals {
-    merge: Mutex<Merge<Record>>,
     progress: Box<[Progress]>,
 }
 
 impl Journals {
     pub fn new(cores: usize) -> Journals {
-        Journals {
-            merge: Mutex::new(Merge::new(cores)),
-            progress: (0..cores).map(|_| Progress::default()).collect(),
-        }
+        Journals { progress: (0..cores).map(|_| Progress::default()).collect() }
     }
 
     /// Whether the writes of `core` must wait. Held replies do not stop a client that reads none. The core is then woken
@@ -302,13 +300,12 @@ impl Journal {
     /// Publishes the records of this `core`. Calls `wake` with each core whose replies may leave now.
     pub fn publish(
         &mut self,
-        all: &Journals,
+        (all, merge): (&Journals, &mut Published),
         core: u16,
         feed: Feed<'_>,
         digest: &mut Digest,
         mut wake: impl FnMut(u16),
     ) {
-        let mut merge = all.merge.lock().unwrap_or_else(PoisonError::into_inner);
         let mut emit = |records: &mut [(u16, Record)]| {
             feed_records(records, feed);
             for (other, record) in records {
@@ -371,7 +368,7 @@ mod tests {
     }
 
     /// The commands that enter the stream, and the cores that are woken.
-    fn publish(journal: &mut Journal, all: &Journals, core: u16) -> (String, Vec<u16>) {
+    fn publish(journal: &mut Journal, all: (&Journals, &mut Published), core: u16) -> (String, Vec<u16>) {
         let (mut resp, mut woken) = (String::new(), Vec::new());
         let feed: Feed<'_> =
             &mut |parts, _| resp.extend(parts.iter().map(|part| String::from_utf8_lossy(part.bytes())));
@@ -382,16 +379,20 @@ mod tests {
     #[test]
     fn a_transaction_enters_the_stream_whole_and_in_the_order_of_its_steps() {
         let (all, ticket) = (&Journals::new(2), Ticket { number: 1, cores: [0, 1][..].into() });
+        let merge = &mut Published::new(2);
         let [mut first, mut second] = [(); 2].map(|()| Journal { is_on: true, ..Journal::default() });
         first.add(&batch(&[(0, "BEFORE")]));
         first.add_to_share(&batch(&[(1, "A"), (3, "C")]));
         first.seal_share(Some(&ticket));
         first.add(&batch(&[(0, "X"), (0, "Y")]));
-        assert_eq!(publish(&mut first, all, 0), ("BEFORE".to_owned(), vec![]));
+        assert_eq!(publish(&mut first, (all, merge), 0), ("BEFORE".to_owned(), vec![]));
         assert_eq!(first.lag(all, 0, true), Some((1, 3)));
         second.add_to_share(&batch(&[(2, "B")]));
         second.seal_share(Some(&ticket));
-        assert_eq!(publish(&mut second, all, 1), ("MULTI A B C EXEC MULTI X Y EXEC".to_owned(), vec![0]));
+        assert_eq!(
+            publish(&mut second, (all, merge), 1),
+            ("MULTI A B C EXEC MULTI X Y EXEC".to_owned(), vec![0])
+        );
         assert_eq!(first.lag(all, 0, true), None);
     }
 }

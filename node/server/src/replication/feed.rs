@@ -13,6 +13,7 @@ use crate::client::subscriber_rules::log_reply_to_replica;
 use crate::connections::permissions::check_permissions;
 use crate::coordinator::{Cores, distinct};
 use crate::core::Core;
+use crate::core::message::Message;
 use crate::process::env::Env;
 use crate::replication::full_sync::begin_due_full_sync;
 use crate::replication::process::Shared;
@@ -27,9 +28,9 @@ const SEND_BYTES: usize = 1024 * 1024;
 /// Called once per event loop iteration.
 #[inline]
 pub fn push_stream(core: &mut Core) {
-    core.publish_journal();
-    if core.replication.must_serve_replicas(core.pause.is_on()) {
+    if core.replication.must_serve_replicas(core.pause.is_on()) || core.propagation.journal().has_news() {
         if std::mem::take(&mut core.replication.full_sync.is_requested) {
+            core.publish_journal();
             begin_due_full_sync(core, true);
         }
         queue_replicas(core);
@@ -156,6 +157,7 @@ fn queue_replicas(core: &mut Core) {
     // A failover compares offsets, so the stream must not grow during a pause.
     let asks = core.replication.ack_requested && !core.pause.is_on();
     if asks {
+        core.publish_journal();
         core.replication.ask_for_acks_now();
     }
     let Core { env, clients, replication, telemetry, .. } = core;
@@ -163,17 +165,17 @@ fn queue_replicas(core: &mut Core) {
         replication.stream.limit_output(env, telemetry);
         queue_own_replicas(&replication.stream, env, clients);
     }
-    if std::mem::take(&mut replication.has_process_news) {
+    if replication.has_process_news || core.propagation.journal().has_news() {
         announce_process_change(core, asks);
     }
 }
 
-/// Tells those who serve the replicas of the process that its stream has changed. If it `asks` for acknowledgements, that
-/// does not wait for a poll.
+/// Publishes the journal, and tells those who serve the replicas of the process. If this core `asks` for acknowledgements,
+/// that does not wait for a poll. All cores that write come here, so it takes the lock only once.
 fn announce_process_change(core: &mut Core, asks: bool) {
-    let Core { env, clients, replication, telemetry, .. } = core;
+    let Core { env, shared, mesh, clients, propagation, replication, telemetry, .. } = core;
     let (is_urgent, mut siblings) = (asks || replication.process.clear_until().is_some(), Cores::new());
-    let event_fd = replication.process.with(|Shared { stream, sender, .. }| {
+    let announce = |Shared { stream, sender, .. }: &mut Shared| {
         stream.limit_output(env, telemetry);
         let needs_core = |replica: &&Replica| !sender.is_running() || replica.stage == ReplicaState::Dropped;
         siblings = distinct(stream.replicas.connections().filter(needs_core).map(|replica| replica.core));
@@ -182,7 +184,10 @@ fn announce_process_change(core: &mut Core, asks: bool) {
         }
         let is_lent = stream.replicas.connections().any(|replica| replica.traffic.is_some());
         is_lent.then(|| sender.note_change(is_urgent)).flatten()
-    });
+    };
+    let wake = |core| mesh.send(core, || Message::Wake);
+    let event_fd = replication.publish_journal(propagation.journal_mut(), &shared.journals, wake, announce);
+    replication.has_process_news = false;
     event_fd.into_iter().for_each(executor::signal);
     siblings.into_iter().for_each(|sibling| replication.process.tell(env.process(), sibling));
 }

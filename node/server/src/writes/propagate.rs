@@ -35,7 +35,12 @@ impl Core {
     pub fn publish_journal(&mut self) {
         if self.propagation.journal().has_news() {
             let wake = |core| self.mesh.send(core, || Message::Wake);
-            self.replication.publish_journal(self.propagation.journal_mut(), &self.shared.journals, wake);
+            self.replication.publish_journal(
+                self.propagation.journal_mut(),
+                &self.shared.journals,
+                wake,
+                |_| (),
+            );
         }
     }
 

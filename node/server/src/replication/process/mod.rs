@@ -26,8 +26,7 @@ use socket2::Socket;
 use store::DbIndex;
 
 use crate::process::Process;
-use crate::propagation::batch::DatabaseSpan;
-use crate::propagation::journal::{Journal, Journals};
+use crate::propagation::journal::{Feed, Journal, Journals, Published};
 use crate::replication::demotions::Demotions;
 use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::stream::GET_ACK;
@@ -137,6 +136,7 @@ impl Failover {
 #[repr(align(128))]
 pub struct Shared {
     pub(super) stream: Stream,
+    published: Published,
     points: points::Points,
     pub(super) sender: sender::Sender,
     pub(super) source: Option<Source>,
@@ -196,6 +196,7 @@ impl ProcessReplication {
             news: (0..cores).map(|_| News::default()).collect(),
             shared: Mutex::new(Shared {
                 stream,
+                published: Published::new(cores),
                 points: points::Points::new(cores),
                 sender: sender::Sender::default(),
                 source,
@@ -299,10 +300,17 @@ impl ProcessReplication {
 
 /// As a master.
 impl Shared {
-    fn feed(&mut self, parts: &[Segment<'_>], span: DatabaseSpan) {
-        self.stream.feed(parts, span);
-        self.has_new_writes = true;
-        self.end_of_writes = self.stream.offset();
+    fn add_journal(&mut self, journal: &mut Journal, all: &Journals, core: u16, wake: impl FnMut(u16)) {
+        let Shared { stream, published, points, has_new_writes, end_of_writes, .. } = self;
+        let feed: Feed<'_> = &mut |parts, span| {
+            stream.feed(parts, span);
+            (*has_new_writes, *end_of_writes) = (true, stream.offset());
+        };
+        let before = points.digest;
+        journal.publish((all, published), core, feed, &mut points.digest, wake);
+        if points.digest != before {
+            journal.note_point(0, self.point());
+        }
     }
 
     /// Creates the backlog if there is none. A replica is not taken to have the earlier writes before it says so.
@@ -512,21 +520,23 @@ impl Replication {
         self.process.with(change)
     }
 
-    /// Adds what this core has collected to the stream of the process.
-    /// See [`Journal::publish`].
-    pub fn publish_journal(&mut self, journal: &mut Journal, all: &Journals, wake: impl FnMut(u16)) {
+    /// Adds what this core has collected to the stream of the process (see [`Journal::publish`]), and `then` uses the lock for more.
+    pub fn publish_journal<R>(
+        &mut self,
+        journal: &mut Journal,
+        all: &Journals,
+        wake: impl FnMut(u16),
+        then: impl FnOnce(&mut Shared) -> R,
+    ) -> R {
         // First, or a replica could get the writes that came after the break.
         if journal.take_break() {
             self.break_process_history();
         }
         let core = self.core;
         self.change_process(|shared| {
-            let mut digest = shared.points.digest;
-            journal.publish(all, core, &mut |parts, span| shared.feed(parts, span), &mut digest, wake);
-            if std::mem::replace(&mut shared.points.digest, digest) != digest {
-                journal.note_point(0, shared.point());
-            }
-        });
+            shared.add_journal(journal, all, core, wake);
+            then(shared)
+        })
     }
 
     /// Call this when keys of this core have changed in a way that no command for one server describes.
