@@ -9,10 +9,11 @@ wake up for nearly every request instead. All figures are the master's:
   us, wakes   CPU microseconds and context switches per operation
   floor       with --floor, the same for a server that only passes requests between its threads (`tests/examples/floor.rs`).
               Build it with `cargo build --release -p tests --example floor`.
-  serial      the time for which the coordinator lock was held, as a share of the CPU time. It is wall time, so it is too high
+  lock        the time for which the coordinator lock was held, as a share of the CPU time. It is wall time, so it is too high
               if threads wait for a CPU.
+  stream      the same for the lock of the replication stream
   busiest     the share of the CPU time on the busiest thread
-  model       the time of Valkey's busiest thread, divided by the largest of: the serial time, the time of the busiest thread,
+  model       the time of Valkey's busiest thread, divided by the largest of: these two times, that of the busiest thread,
               and an equal share for each core. It ignores the network and the time for which cores wait for each other.
 """
 import argparse, os, re, resource, shlex, urllib.request
@@ -22,13 +23,15 @@ from servers import RELEASE, Generator, Server, production
 WORKLOADS = ["web-cache", "limiters", "list-jobs", "acked-jobs", "script-jobs", "tagged-jobs"]
 
 
-def lock_seconds(server):
+def lock_seconds(server) -> list[float]:
+    """For how long the coordinator lock and that of the stream have been held."""
     page = urllib.request.urlopen(f"http://127.0.0.1:{server.last_port}/metrics").read().decode()
-    return sum(map(float, re.findall(r"^ringmaster_coordinator_lock_seconds_total.* (\S+)$", page, re.M)))
+    names = ["coordinator", "replication"]
+    return [sum(map(float, re.findall(rf"^ringmaster_{name}_lock_seconds_total.* (\S+)$", page, re.M))) for name in names]
 
 
-def measure(server, workload, options, held=lambda server: 0):
-    """Per operation: CPU time, context switches, serial time, and the time of the busiest thread. Also that thread's name."""
+def measure(server, workload, options, held=lambda server: []):
+    """Per operation: CPU time, context switches, the times under the locks, and the time of the busiest thread. Also that thread's name."""
     def load(more):
         line = f"-t {shlex.quote(workload)} --fail-if errors>0 --cluster no --timeout 60s -c {options.connections} {more}"
         return Generator(server.client_port, line, options.cpus[1]).result()["counts"]["answered"]
@@ -42,7 +45,8 @@ def measure(server, workload, options, held=lambda server: 0):
     (name, _), busiest = times.most_common(1)[0]
     if server.client.call("WAIT", 1, 60_000) < 1:
         raise SystemExit(f"{workload}: the replica has not kept up")
-    return cpu * 1e6 / done, switches.total() / done, (held(server) - serial) * 1e6 / done, busiest / 1e3 / done, name
+    serial = [(new - old) * 1e6 / done for new, old in zip(held(server), serial)]
+    return cpu * 1e6 / done, switches.total() / done, serial, busiest / 1e3 / done, name
 
 
 def main():
@@ -62,13 +66,13 @@ def main():
     if options.floor:
         floor = Server(f"{RELEASE}/examples/floor --port {{port}} --dir {{dir}} --cores {options.cores}", options.cpus[0])
         floor.client_port = floor.port
-    print(f"{'Valkey: us':>22}  wakes{' floor: us  wakes' * options.floor}  ours: us  wakes  serial  busiest{'':17}model of {options.cores} CPUs")
+    print(f"{'Valkey: us':>22}  wakes{' floor: us  wakes' * options.floor}  ours: us  wakes    lock  stream  busiest{'':17}model of {options.cores} CPUs")
     for workload in options.workloads:
         their_cpu, their_wakes, _, their_busiest, _ = measure(valkey, workload, options)
-        cpu, wakes, serial, busiest, name = measure(ours, workload, options, lock_seconds)
+        cpu, wakes, (lock, stream), busiest, name = measure(ours, workload, options, lock_seconds)
         least = "%10.1f%7.2f" % measure(floor, workload, options)[:2] if options.floor else ""
-        gain = their_busiest / max(serial, busiest, cpu / options.cores)
-        print(f"{workload:12}{their_cpu:10.1f}{their_wakes:7.2f}{least}{cpu:10.1f}{wakes:7.2f}{serial / cpu:8.1%}{busiest / cpu:9.1%}"
+        gain = their_busiest / max(lock, stream, busiest, cpu / options.cores)
+        print(f"{workload:12}{their_cpu:10.1f}{their_wakes:7.2f}{least}{cpu:10.1f}{wakes:7.2f}{lock / cpu:8.1%}{stream / cpu:8.1%}{busiest / cpu:9.1%}"
               f" {name:16}{gain:.2f} x Valkey", flush=True)
 
 

@@ -107,6 +107,7 @@ fn a_replica_of_the_ingress_counts_on_one_core() {
     let _replica = kit::standalone_peer("VALKEY_SERVER", &["--replicaof", "127.0.0.1", &ingress]);
     let count = |core| samples(port)[&format!("ringmaster_replication_replicas{{core=\"{core}\"}}")];
     wait_until("it is counted", || count(0) + count(1) == 1.0);
+    assert!(samples(port)["ringmaster_replication_lock_seconds_total"] > 0.0);
 }
 
 #[test]

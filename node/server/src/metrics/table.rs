@@ -379,6 +379,12 @@ pub(super) const METRICS: &[Metric] = &[
         "Partial resynchronization requests denied",
         Read::Info("sync_partial_err"),
     ),
+    of_process(
+        "replication_lock_seconds_total",
+        Kind::Counter,
+        "Time for which the replication stream of the ingress has been locked. At a rate near 1, it limits the writes",
+        Read::One(|core| core.shared.replication.lock_seconds()),
+    ),
     // The group.
     of_process(
         "group_ok",

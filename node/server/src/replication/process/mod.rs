@@ -21,6 +21,7 @@ use commands::{CommandResult, Error};
 use config::Config;
 use replication::Id;
 use resp::Segment;
+use runtime::clock::TscInstant;
 use runtime::log::notice;
 use socket2::Socket;
 use store::DbIndex;
@@ -149,6 +150,8 @@ pub struct Shared {
     pub(super) has_new_writes: bool,
     /// The cores whose clients wait for the next acknowledgement.
     waiting_cores: Vec<u16>,
+    /// For how long the lock has been held, in nanoseconds.
+    held_ns: u64,
 }
 
 /// The replication state of the process.
@@ -205,6 +208,7 @@ impl ProcessReplication {
                 confirmation: None,
                 has_new_writes: false,
                 waiting_cores,
+                held_ns: 0,
             }),
         }
     }
@@ -212,9 +216,15 @@ impl ProcessReplication {
     /// Runs `work` under the lock.
     pub fn with<R>(&self, work: impl FnOnce(&mut Shared) -> R) -> R {
         let shared = &mut *self.shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let result = work(shared);
+        let (start, result) = (TscInstant::now(), work(shared));
         self.publish(shared);
+        shared.held_ns += start.elapsed_ns();
         result
+    }
+
+    /// For how long the lock has been held.
+    pub fn lock_seconds(&self) -> f64 {
+        self.with(|shared| shared.held_ns) as f64 / 1e9
     }
 
     /// Copies what the cores read without the lock.
