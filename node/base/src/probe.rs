@@ -329,6 +329,8 @@ marks! {
     ReplicaProbesSilentMaster,
     /// A replica counts once, although its previous connection is still open.
     ReplicaHasTwoConnections,
+    /// A start loads a save in place of AOFs that are older.
+    LaterSaveReplacesAofs,
     /// A replica of the ingress gets one snapshot of all cores.
     FullSyncJoinsCores,
     /// One core is flushed, so the replicas of the process need a full synchronization.

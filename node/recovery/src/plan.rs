@@ -17,6 +17,7 @@
 use std::path::PathBuf;
 
 use aof::{Member, Mismatch, Place, Trust};
+use base::probe::{self, Mark};
 use config::{Config, MismatchedFiles};
 
 use crate::dumps::{Dump, Holding};
@@ -132,6 +133,9 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let members = Vec::from_iter((0..homes.len()).map(member));
     let has_later_save = has_later_save(homes, &dumps);
     let drops_aofs = drops_aofs(directory, config, &members, has_later_save)?;
+    if appendonly && drops_aofs {
+        probe::mark(Mark::LaterSaveReplacesAofs);
+    }
     let loads_aofs = appendonly && !drops_aofs;
     if loads_aofs {
         plan.cuts = cut_logs(directory, config, members)?;

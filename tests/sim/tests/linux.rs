@@ -37,6 +37,7 @@ fn files(folder: &Path, lines: &mut Vec<String>) -> io::Result<()> {
         fs::rename(&sub, &a); fs::read(&sub); fs::read(a.join("x")); File::open(&a)?.write(b"x"); fs::write(&b, "bye");
         open.set_len(2); open.write_all(b"!"); fs::remove_file(&a); fs::remove_file(&b); open.sync_all(); open.rewind();
         open.read_to_string(&mut text).map(|_| &text); fs::read_dir(folder).map(Iterator::count);
+        open.metadata()?.modified().map(|time| time.elapsed().is_ok_and(|age| age < 600 * SECOND));
         fs::metadata(&inner).map(|file| (file.len(), file.is_dir())); fs::remove_dir_all(&sub); fs::exists(&sub);
         std::os::unix::fs::symlink(&a, &b); fs::read(&b); fs::write(&a, "far"); fs::read(&b); fs::read_link(&a);
         fs::read_link(&b).map(|to| (to == a, a.is_symlink(), b.is_symlink())); fs::remove_file(&b); fs::remove_file(&a);

@@ -182,6 +182,7 @@ impl Kernel {
                 *position = if at.is_none() { start + len as u64 } else { *position };
                 self.journal.digest(&bytes[..len]);
                 let (host, inode) = (*host, *inode);
+                self.touch(host, inode);
                 self.trace(|k| format!("{}: {len} bytes written at {start}", k.describe(host, inode)));
                 return Ok(len);
             }

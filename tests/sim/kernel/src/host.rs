@@ -53,6 +53,12 @@ impl Kernel {
         &mut self.hosts[host]
     }
 
+    /// Gives a file of `host` the present time.
+    pub fn touch(&mut self, host: usize, inode: usize) {
+        let machine = &mut self.hosts[host];
+        machine.disk.touch(inode, machine.epoch + self.now);
+    }
+
     /// Tells the watchers of a disk that something has happened.
     pub fn disk_event(&mut self, host: usize) {
         self.hosts[host].disk_events += 1;

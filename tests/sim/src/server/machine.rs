@@ -139,22 +139,9 @@ impl Machine {
             let exit = process.ended().await;
             let asked = self.restart.take();
             let code = if let Exit::Code(code) = exit { Some(code) } else { None };
-            // The manual says that a start is refused if a core that would be removed still owns slots.
-            let is_refused = |line: &String| line.contains("cores, but cores is");
-            if code == Some(1) && self.cores.get() < most_cores && process.log().iter().any(is_refused) {
-                kernel::count("a start with fewer cores is refused");
+            if code == Some(1) && self.cores.get() < most_cores && self.needs_all_cores(world, process) {
                 self.cores.set(most_cores);
                 continue;
-            }
-            // So is one that would remove an outdated AOF, unless a later save exists. Simulated files have no times to show that.
-            let needs_aof = |line: &String| line.contains("while the AOF was off. Start once with cores");
-            if code == Some(1) && self.cores.get() < most_cores && process.log().iter().any(needs_aof) {
-                let is_without_aof = |end: &End| end.machine == self.index && end.files.aof != Aof::On;
-                if world.history.borrow().ends.iter().any(is_without_aof) {
-                    kernel::count("a start with fewer cores is refused after the AOF was off");
-                    self.cores.set(most_cores);
-                    continue;
-                }
             }
             // Only now, having been told, does the operator give up what the files lack.
             if code == Some(1) && process.log().iter().any(|line| line.contains("promoted before its AOF")) {
@@ -188,6 +175,27 @@ impl Machine {
             self.cores.set(restart.cores.unwrap_or(self.cores.get()));
             most_cores = most_cores.max(self.cores.get());
         }
+    }
+
+    /// Whether the start of `process` with fewer cores was refused for a reason that the manual gives: a core that would be
+    /// removed still owns slots, or has an outdated AOF, and no later save shows that it is not needed.
+    fn needs_all_cores(&self, world: &World, process: Process) -> bool {
+        let (history, log) = (world.history.borrow(), process.log());
+        let has_said = |text| log.iter().any(|line| line.contains(text));
+        let mut ends = history.ends.iter().filter(|end| end.machine == self.index);
+        let is_saved_later = ends.clone().next_back().is_some_and(|last| {
+            last.files.aof == Aof::Off && last.how == Ending::Shutdown && world.setup.has_save_points
+        });
+        let needs_aof = has_said("while the AOF was off. Start once with cores")
+            && ends.any(|end| end.files.aof != Aof::On)
+            && (!is_saved_later || history.has_clock_steps);
+        let has_slots = has_said("cores, but cores is");
+        if needs_aof {
+            kernel::count("a start with fewer cores is refused after the AOF was off");
+        } else if has_slots {
+            kernel::count("a start with fewer cores is refused");
+        }
+        needs_aof || has_slots
     }
 
     /// Empties the `nodes.conf` of a core, if all cores have one from which it can be restored.

@@ -7,7 +7,7 @@ use libc::{EINVAL, ENOENT, ENOSYS, c_char, c_int, c_uint, c_void, mode_t, off_t,
 use super::{blocking, text};
 use crate::descriptors::Object;
 use crate::disk::{self, Disk};
-use crate::state::{Kernel, MS, with};
+use crate::state::{Kernel, MS, SECOND, with};
 use crate::{Result, baton};
 
 /// What `opendir` returns.
@@ -70,7 +70,10 @@ fn open_path(path: &str, flags: c_int) -> Result<c_int> {
     let inode = match with(|k| k.machine().disk.find(path)) {
         Ok(_) if flags & libc::O_EXCL != 0 => return Err(libc::EEXIST),
         Err(ENOENT) if flags & libc::O_CREAT != 0 => {
-            change(format_args!("create {path}"), |disk| disk.create(path, false))?
+            let inode = change(format_args!("create {path}"), |disk| disk.create(path, false))?;
+            let host = with(|k| k.process().host);
+            with(|k| k.touch(host, inode));
+            inode
         }
         found => found?,
     };
@@ -79,11 +82,18 @@ fn open_path(path: &str, flags: c_int) -> Result<c_int> {
         match disk.is_directory(inode) {
             true if flags & libc::O_ACCMODE != libc::O_RDONLY => return Err(libc::EISDIR),
             false if flags & libc::O_DIRECTORY != 0 => return Err(libc::ENOTDIR),
-            false if flags & libc::O_TRUNC != 0 && !disk.content(inode).is_empty() => disk.truncate(inode, 0),
+            false if flags & libc::O_TRUNC != 0 && !disk.content(inode).is_empty() => {
+                truncate(k, host, inode, 0)
+            }
             _ => {}
         }
         Ok(k.open(Object::Inode { host, inode, position: 0 }, flags))
     })
+}
+
+fn truncate(k: &mut Kernel, host: usize, inode: usize, len: u64) {
+    k.hosts[host].disk.truncate(inode, len);
+    k.touch(host, inode);
 }
 
 fn describe(disk: &Disk, inode: usize) -> libc::stat64 {
@@ -96,6 +106,8 @@ fn describe(disk: &Disk, inode: usize) -> libc::stat64 {
     };
     (status.st_ino, status.st_nlink) = (inode as u64 + 1, disk.link_count(inode) as _);
     (status.st_size, status.st_blksize) = (disk.content(inode).len() as off_t, 4096);
+    (status.st_mtime, status.st_mtime_nsec) =
+        ((disk.modified(inode) / SECOND) as _, (disk.modified(inode) % SECOND) as _);
     status
 }
 
@@ -214,7 +226,10 @@ simulate! {
         })
     }
 
-    fn ftruncate64(fd: c_int, len: off_t) -> c_int { with_inode(fd, |disk, inode| disk.truncate(inode, len as u64)).map(|()| 0) }
+    fn ftruncate64(fd: c_int, len: off_t) -> c_int {
+        with(|k| k.file(fd).and_then(|file| k.inode_of(file)).map(|(host, inode)| truncate(k, host, inode, len as u64)))?;
+        Ok(0)
+    }
 
     fn fstatvfs(fd: c_int, usage: *mut libc::statvfs) -> c_int {
         let free = with_inode(fd, |disk, _| disk.faults.free_bytes.unwrap_or(u64::MAX))?;
@@ -368,6 +383,7 @@ simulate! {
         (status.stx_mask, status.stx_mode) = (libc::STATX_BASIC_STATS, found.st_mode as u16);
         (status.stx_ino, status.stx_nlink) = (found.st_ino, found.st_nlink as u32);
         (status.stx_size, status.stx_blksize) = (found.st_size as u64, found.st_blksize as u32);
+        (status.stx_mtime.tv_sec, status.stx_mtime.tv_nsec) = (found.st_mtime, found.st_mtime_nsec as u32);
         Ok(0)
     }
 

@@ -156,6 +156,7 @@ impl Disk {
         let copy = |inode: &Inode| Inode {
             is_directory: inode.is_directory,
             target: inode.target.clone(),
+            modified: inode.modified,
             cached: inode.cached.clone(),
             durable: inode.cached.clone(),
             unsynced: Vec::new(),

@@ -12,12 +12,15 @@ use libc::{EEXIST, EISDIR, ENOENT, ENOSPC, ENOTDIR, ENOTEMPTY};
 pub use self::durability::Fsync;
 use self::durability::{Change, Link, Unsynced};
 use crate::Result;
+use crate::state::{MS, Time};
 
 /// The directory in which processes start.
 pub const WORKING_DIRECTORY: &str = "/data";
 const ROOT: usize = 0;
 /// Linux follows so many symbolic links in a path.
 const MOST_LINKS: usize = 40;
+/// The times of files come from a clock that advances only with the timer interrupt.
+const TICK: Time = 4 * MS;
 
 /// What is wrong with a disk. By default nothing is.
 #[derive(Debug, Clone, Copy, Default)]
@@ -42,6 +45,8 @@ struct Inode {
     is_directory: bool,
     /// The path that a symbolic link stands for.
     target: Option<String>,
+    /// When a file was last changed, on the wall clock.
+    modified: Time,
     /// What programs see.
     cached: Content,
     /// What a power cut leaves for certain.
@@ -128,6 +133,16 @@ impl Disk {
     /// The bytes of a file.
     pub fn content(&self, inode: usize) -> &[u8] {
         &self.inodes[inode].cached.bytes
+    }
+
+    /// When a file was last changed.
+    pub fn modified(&self, inode: usize) -> Time {
+        self.inodes[inode].modified
+    }
+
+    /// Notes that a file is changed at the time `now` of the wall clock.
+    pub fn touch(&mut self, inode: usize, now: Time) {
+        self.inodes[inode].modified = now - now % TICK;
     }
 
     /// All paths, with their inodes.
