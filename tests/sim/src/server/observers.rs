@@ -210,9 +210,12 @@ pub async fn subscribers(world: &'static World, step: Step, dice: &mut Dice) -> 
 pub async fn publishers(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let (node, channel) = (Node::ingress(world.writable(step.machine)), world.stamp().tick);
     let (subscribe, mut subscribers) = (Command::from(format!("SUBSCRIBE {channel}")), Vec::new());
-    for _ in 0..dice.between(2, 5) {
+    // It matches only this channel, but has no prefix in common with it.
+    let pattern = String::from_iter(channel.to_string().chars().map(|digit| format!("[{digit}]")));
+    let by_pattern = Command::from(format!("PSUBSCRIBE {pattern}"));
+    for command in [&subscribe, &by_pattern].into_iter().cycle().take(dice.between(2, 5)) {
         let mut connection = Connection::open(world, node, 0).await?;
-        connection.call(subscribe.clone()).await.filter(|reply| reply.error().is_none())?;
+        connection.call(command.clone()).await.filter(|reply| reply.error().is_none())?;
         subscribers.push(connection);
     }
     let mut tasks = Vec::new();
