@@ -94,7 +94,8 @@ pub async fn survive(world: &'static World, first: usize, faults_max: usize, dic
         process.signal(Signal::Stop);
     }
     let others = Vec::from_iter(world.cores().into_iter().filter(|node| node.machine != machine));
-    for master in views.iter().filter(|view| !view.myself.slots.is_empty()) {
+    let masters = views.iter().filter(|view| !view.myself.slots.is_empty());
+    for master in masters.clone() {
         let key = (0..)
             .map(|n| format!("none:{n}"))
             .find(|key| master.owns(base::key_slot(key.as_bytes()).number()))?;
@@ -103,7 +104,11 @@ pub async fn survive(world: &'static World, first: usize, faults_max: usize, dic
             kernel::sleep(4 * POLL).await;
         }
         if is_only_fault() {
-            let exception = NOT_REELECTED.when(faults_max > 1 && stands_as_master(world, master.node));
+            // The vote of such a master may be with its replica on the lost machine, which may then have the majority.
+            let votes = |view: &&View| view.node.machine != machine && !stands_as_master(world, view.node);
+            let lacks_majority = 2 * masters.clone().filter(votes).count() <= masters.clone().count();
+            let exception = NOT_REELECTED
+                .when(faults_max > 1 && (lacks_majority || stands_as_master(world, master.node)));
             checks::require_or(SURVIVES, kernel::now() < began + limit, exception, || {
                 format!(
                     "{limit:?} after the loss of machine {machine}, the shard of {} takes no writes",
