@@ -193,6 +193,8 @@ marks! {
     SearchAsksOtherProcess,
     /// A search finds the keys of one slot on two nodes.
     SearchMeetsSplitSlot,
+    /// A search waits for the end of a manual failover.
+    SearchAwaitsFailover,
 
     // Suspended scripts
     /// A script of a cross-core transaction is suspended.

@@ -267,6 +267,10 @@ impl Part {
             && (writes || !core.cluster.config().allow_reads_when_down)
         {
             return Err(passing(DOWN.as_str()));
+        } else if may_wait && core.pause.is_for_failover() {
+            // Its successor may take writes already, and the client has not chosen this node.
+            probe::mark(Mark::SearchAwaitsFailover);
+            return Ok(Status::Waits);
         }
         let is_same = |own: &Index| {
             Arc::ptr_eq(own.definition(), definition) || own.definition().command == definition.command
