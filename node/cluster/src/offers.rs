@@ -11,7 +11,8 @@
 //!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them. As long as it might,
 //!   the offer is *open*. Its packets say so, and the source does not resume its writes (see `lapse`).
 //!
-//! The former master may return with its claim. It does not serve until its successor has had the time to take the slots.
+//! The former master may return with its claim. It does not serve until its successor has had the time to take the slots,
+//! nor while that has slots in doubt.
 //!
 //! An offer is kept apart from the owner of its slot, which heartbeats that were on their way can still change. Offers count
 //! after a restart only if the files are certain to have the keys. So they are stored in `nodes.conf` by a promoted replica,
@@ -181,8 +182,10 @@ impl Cluster {
                 ));
             }
         }
-        let is_over = |offer: &Offer| self.has_lapsed(offer.since) && !self.may_be_replaced();
-        let lapsed = self.slots.offers.iter().filter(|(_, offer)| is_over(offer));
+        let is_over = |slot: Slot, offer: &Offer| {
+            self.has_lapsed(offer.since) && (!self.may_be_replaced() || self.is_claimed_elsewhere(slot))
+        };
+        let lapsed = self.slots.offers.iter().filter(|(slot, offer)| is_over(**slot, offer));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
             self.end_offer(slot, offer);
         }
@@ -211,9 +214,18 @@ impl Cluster {
     /// Ends that wait. It is twice as long as others, because the successor may have to rejoin the cluster first.
     pub(crate) fn settle_succession(&mut self) {
         let patience = 2 * self.config.manual_failover_timeout;
-        if self.slots.replaced_at.is_some_and(|since| self.has_heard_all_for(since, patience)) {
+        let has_waited = self.slots.replaced_at.is_some_and(|since| self.has_heard_all_for(since, patience));
+        // No doubt lapses while this node has open offers, and it takes those only after the wait.
+        if has_waited && (self.myself().has_open_offers || !self.has_successor_with_doubts()) {
             self.slots.replaced_at = None;
         }
+    }
+
+    /// Whether a later master of this shard may yet reclaim slots of this one, without the writes that this one would accept.
+    fn has_successor_with_doubts(&self) -> bool {
+        let myself = self.myself();
+        let mut doubters = self.nodes().filter(|node| node.has_doubts && !node.is_failed());
+        doubters.any(|node| node.shard_id == myself.shard_id && node.config_epoch > myself.config_epoch)
     }
 
     fn take_offer(&mut self, slot: Slot, now: u64) {

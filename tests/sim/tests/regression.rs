@@ -180,6 +180,13 @@ fn an_offer_yields_to_an_earlier_successor_although_its_source_has_joined_the_sh
     check_moves(9_576_351, Options { masters: 5, replicas: 1, ..Options::of_seed(9_576_351) });
 }
 
+/// A replaced master served again just before its successor reclaimed the slots in doubt. 9578989 is with `--small`.
+#[test]
+fn a_replaced_master_waits_for_the_doubts_of_its_successor() {
+    check_moves(9_578_989, Options { masters: 3, replicas: 2, ..Options::of_seed(9_578_989) });
+    check_moves(9_580_165, Options::of_seed(9_580_165));
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {

@@ -1,7 +1,7 @@
 //! Slots in doubt stay with the nodes that have their keys.
 
 use base::Slot;
-use cluster::{Config, MoveNote, NoFailover, SlotSet, Stored, wire};
+use cluster::{Cluster, Config, MoveNote, NoFailover, SlotSet, Stored, wire};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -159,4 +159,53 @@ fn an_import_does_not_end_while_the_successor_of_its_source_is_unheard() {
     net.kill(SOURCE_REPLICA);
     net.advance(10_000);
     assert!(!net.nodes[2].serves(slot));
+}
+
+/// Node 0 is replaced by a replica that has missed the end of a grant, and keeps that slot. The successor hears all nodes
+/// later than node 0 does.
+fn replace_with_doubt(net: &mut Net) -> Slot {
+    let ([slot], target) = (first_slot(net, 0), net.id(2));
+    tell(net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.apart = [[SOURCE_REPLICA, BYSTANDER]].into();
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    assert!(net.nodes[0].serves(slot) && net.nodes[SOURCE_REPLICA].slots_in_doubt() == [slot]);
+    net.advance(5000);
+    net.apart.clear();
+    slot
+}
+
+/// Runs until all nodes agree. Node 0 must keep `slot` if it accepts writes to it at any time.
+fn assert_writes_last(net: &mut Net, slot: Slot) {
+    let mut has_served = false;
+    for _ in 0..600 {
+        net.advance(50);
+        has_served |= net.nodes[0].serves(slot) && net.nodes[0].is_ok();
+    }
+    assert!(is_served_by(net, slot, if has_served { 0 } else { SOURCE_REPLICA }));
+    assert!(net.nodes.iter().all(Cluster::is_ok));
+}
+
+#[test]
+fn a_replaced_master_does_not_serve_a_slot_that_its_successor_will_reclaim() {
+    let mut net = Net::cluster(5, 5);
+    let slot = replace_with_doubt(&mut net);
+    assert_writes_last(&mut net, slot);
+}
+
+#[test]
+fn a_replaced_master_with_an_open_offer_and_its_successor_do_not_wait_for_each_other() {
+    for is_granted in [false, true] {
+        let mut net = Net::cluster(5, 5);
+        let ([offered], source, target) = (first_slot(&net, 1), net.id(1), net.id(0));
+        net.ok(SOURCE_REPLICA, "failover takeover");
+        tell(&mut net, 0, MoveNote::Offered(source), offered);
+        net.ok(0, "failover takeover");
+        net.advance(1000);
+        if is_granted {
+            net.with(1, |node, now| assert!(node.grant_slots(&[offered], target, now)));
+        }
+        let slot = replace_with_doubt(&mut net);
+        assert_writes_last(&mut net, slot);
+        assert!(is_served_by(&net, offered, usize::from(!is_granted)), "{is_granted}");
+    }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::NodeId;
+use base::{NodeId, Slot};
 use cluster::wire::{Body, HEADER_LEN, Packet, decode};
 use cluster::{Cluster, Flags, SLOT_BYTES, SlotBits, SlotSet, slots_of};
 
@@ -135,6 +135,25 @@ impl World {
         match self.checks.broken.take() {
             Some(why) => Err(why),
             None => Ok(()),
+        }
+    }
+
+    /// The slots whose keys node `i` keeps in case it has to take them back.
+    pub(crate) fn slots_to_reclaim(&self, i: usize) -> Vec<Slot> {
+        let Some(brain) = &self.nodes[i].cluster else { return Vec::new() };
+        brain.slots_in_doubt().into_iter().filter(|slot| !brain.serves(*slot)).collect()
+    }
+
+    /// Node `i` must not have taken any of these back from a master that accepts writes to it. Its own keys lack them.
+    pub(crate) fn check_reclaimed(&mut self, i: usize, doubted: &[Slot]) {
+        let Some(brain) = &self.nodes[i].cluster else { return };
+        for &slot in doubted.iter().filter(|slot| brain.serves(**slot)) {
+            let writes = |other: &Cluster| other.is_ok() && other.serves(slot) && !other.is_granted(slot);
+            let is_writer =
+                |j: &usize| self.nodes[*j].runs() && self.nodes[*j].cluster.as_ref().is_some_and(writes);
+            if let Some(j) = (0..self.nodes.len()).filter(|j| *j != i).find(is_writer) {
+                self.checks.broken = Some(format!("node {i} reclaims slot {slot} while node {j} serves it"));
+            }
         }
     }
 
