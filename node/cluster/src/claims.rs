@@ -87,7 +87,11 @@ impl Cluster {
         // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
         let master = &self.nodes[my_master];
         let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;
-        let is_from_other = |slot| self.is_arriving(slot) && self.importing_from(slot) != Some(claimer);
+        let is_from_other = |slot| {
+            self.is_arriving(slot)
+                && self.importing_from(slot) != Some(claimer)
+                && !self.is_rival_for(slot, claimer)
+        };
         let is_outdated = |slot: Slot| {
             is_replaced
                 && self.slots.not_claimed.contains(slot)

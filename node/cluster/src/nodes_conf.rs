@@ -416,9 +416,10 @@ impl Parsed {
             let Some(giver) = cluster.nodes.find(giver) else { continue };
             cluster.slots.recent_imports.extend(slots.iter().map(|slot| (slot, Import::new(giver, now))));
         }
+        let to = cluster.predecessor.map_or(cluster.nodes[cluster.my_master()].id, |(id, _)| id);
         for (from, slots) in self.offers {
             let Some(from) = cluster.nodes.find(from) else { continue };
-            let offer = |slot| (slot, Offer::stored(from, self.final_offers.contains(slot), now));
+            let offer = |slot| (slot, Offer::stored(from, to, self.final_offers.contains(slot), now));
             cluster.slots.offers.extend(slots.iter().map(offer));
         }
         self.requests.iter().for_each(|(slots, by, epoch)| cluster.note_request(slots, *by, *epoch));

@@ -11,6 +11,8 @@
 //!   promoted replica takes them only if it has heard from all nodes, and no other shard claims them. As long as it might,
 //!   the offer is *open*. Its packets say so, and the source does not resume its writes (see `lapse`).
 //!
+//! Another replica of that master may have been promoted too. If this *rival* has taken the slot, it keeps it.
+//!
 //! The former master may return with its claim. It does not serve until its successor has had the time to take the slots,
 //! nor while that has slots in doubt.
 //!
@@ -37,6 +39,8 @@ use crate::state::Cluster;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Offer {
     pub(crate) from: NodeIndex,
+    /// The master that was about to take the slot.
+    to: NodeId,
     since: u64,
     /// Whether the source has no keys of it left.
     is_final: bool,
@@ -44,14 +48,12 @@ pub(crate) struct Offer {
     is_stored: bool,
     /// Whether the master has said that it has taken the slot.
     pub(crate) is_taken: bool,
-    /// Whether the source was in another shard. It joins this one if it gives up its last slot.
-    is_from_other_shard: bool,
 }
 
 impl Offer {
     /// An offer that was read from `nodes.conf`.
-    pub(crate) fn stored(from: NodeIndex, is_final: bool, now: u64) -> Offer {
-        Offer { from, since: now, is_final, is_stored: true, is_taken: false, is_from_other_shard: false }
+    pub(crate) fn stored(from: NodeIndex, to: NodeId, is_final: bool, now: u64) -> Offer {
+        Offer { from, to, since: now, is_final, is_stored: true, is_taken: false }
     }
 }
 
@@ -101,9 +103,8 @@ impl Cluster {
         // Other masters would not say when the slot leaves again.
         if self.myself().master.is_some_and(|master| self.nodes[master].is_ringmaster) {
             self.forget_grant(slot);
-            let is_from_other_shard = !self.same_shard(from, self.me);
-            let offer =
-                Offer { from, since: now, is_final, is_stored: false, is_taken: false, is_from_other_shard };
+            let to = self.nodes[self.my_master()].id;
+            let offer = Offer { from, to, since: now, is_final, is_stored: false, is_taken: false };
             self.slots.offers.insert(slot, offer);
             self.offers_changed();
         }
@@ -131,24 +132,15 @@ impl Cluster {
     }
 
     /// Called at a promotion: takes the offered slots that need no further proof.
-    pub(crate) fn take_final_offers(&mut self, old_master: NodeIndex, now: u64) {
+    pub(crate) fn take_final_offers(&mut self, now: u64) {
         for (slot, offer) in self.slots.offers.clone() {
             let is_party = |owner| self.same_shard(owner, self.me) || self.same_shard(owner, offer.from);
-            // An earlier successor has won the slot from the old master, whose keys of it are deleted or outdated.
-            let has_won = |owner: NodeIndex| {
-                let node = &self.nodes[owner];
-                self.is_second_master(owner)
-                    && (offer.is_from_other_shard || !self.same_shard(owner, offer.from))
-                    && node.is_master()
-                    && node.config_epoch > self.nodes[old_master].config_epoch
-            };
-            if self.slots.owner(slot).is_some_and(has_won) {
-                self.slots.offers.remove(&slot);
-            } else if offer.is_stored && self.is_import_open(slot, offer) {
+            let is_due = offer.is_final && self.slots.owner(slot).is_none_or(is_party);
+            if offer.is_stored && self.is_import_open(slot, offer) {
                 // The slot may also have moved back while this node was down, so it must not simply take it.
                 probe::mark(Mark::SuccessorImportsAgain);
                 self.end_offer(slot, offer);
-            } else if self.serves(slot) || offer.is_final && self.slots.owner(slot).is_none_or(is_party) {
+            } else if self.serves(slot) || is_due && !self.is_with_rival(slot, offer) {
                 self.take_offer(slot, now);
             }
         }
@@ -165,14 +157,14 @@ impl Cluster {
         self.todo.announce |= before != has_open_offers;
     }
 
-    /// Takes the offered slots that no other shard claims, and forgets the offers that have lapsed.
+    /// Takes the offered slots that no other master contests, and forgets the offers that have lapsed.
     pub(crate) fn settle_offers(&mut self, now: u64) {
         if self.slots.offers.values().any(|offer| offer.is_stored) && self.in_sync.is_whole.is_none() {
             return; // The files are still being loaded.
         }
         if self.myself().is_master() && self.has_heard_all_for(0, 0) && !self.may_be_replaced() {
-            let slots: Vec<Slot> =
-                self.slots.offers.keys().copied().filter(|slot| !self.is_claimed_elsewhere(*slot)).collect();
+            let free = self.slots.offers.iter().filter(|(slot, offer)| !self.is_contested(**slot, **offer));
+            let slots: Vec<Slot> = free.map(|(slot, _)| *slot).collect();
             if !slots.is_empty() {
                 probe::mark(Mark::SuccessorTakesOffer);
                 slots.iter().for_each(|slot| self.take_offer(*slot, now));
@@ -183,7 +175,7 @@ impl Cluster {
             }
         }
         let is_over = |slot: Slot, offer: &Offer| {
-            self.has_lapsed(offer.since) && (!self.may_be_replaced() || self.is_claimed_elsewhere(slot))
+            self.has_lapsed(offer.since) && (!self.may_be_replaced() || self.is_contested(slot, *offer))
         };
         let lapsed = self.slots.offers.iter().filter(|(slot, offer)| is_over(**slot, offer));
         for (slot, offer) in lapsed.map(|(slot, offer)| (*slot, *offer)).collect::<Vec<_>>() {
@@ -236,11 +228,32 @@ impl Cluster {
         self.slots.recent_imports.insert(slot, Import::new(offer.from, now));
     }
 
-    /// Whether a working master of another shard claims `slot`.
-    fn is_claimed_elsewhere(&self, slot: Slot) -> bool {
-        self.slots.owner(slot).is_some_and(|owner| {
-            let is_working = self.nodes[owner].is_master() && !self.nodes[owner].is_failed();
-            is_working && !self.same_shard(owner, self.me) && !self.slots.not_claimed.contains(slot)
-        })
+    /// Whether another master has a better right to `slot` than `offer` gives this one.
+    fn is_contested(&self, slot: Slot, offer: Offer) -> bool {
+        let is_foreign = self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me));
+        is_foreign && self.is_claimed(slot) || self.is_with_rival(slot, offer)
+    }
+
+    /// Whether a rival has `slot`, and so its latest keys. If that is also the source, it must claim the slot: it may be
+    /// waiting for this node to take it.
+    fn is_with_rival(&self, slot: Slot, offer: Offer) -> bool {
+        let has_it = |owner| self.is_rival_for(slot, owner) && (owner != offer.from || self.is_claimed(slot));
+        self.slots.owner(slot).is_some_and(has_it)
+    }
+
+    /// Whether `slot` is offered, and `node` is another successor of the master that was about to take it.
+    pub(crate) fn is_rival_for(&self, slot: Slot, node: NodeIndex) -> bool {
+        let Some(offer) = self.slots.offers.get(&slot) else { return false };
+        let target = self.nodes.find(offer.to).unwrap_or(self.my_master());
+        self.nodes[node].is_master()
+            && self.is_second_master(node)
+            && self.nodes[node].config_epoch > self.nodes[target].config_epoch
+    }
+
+    /// Whether a working master claims `slot`.
+    fn is_claimed(&self, slot: Slot) -> bool {
+        let owner = self.slots.owner(slot).map(|owner| &self.nodes[owner]);
+        owner.is_some_and(|owner| owner.is_master() && !owner.is_failed())
+            && !self.slots.not_claimed.contains(slot)
     }
 }

@@ -290,7 +290,7 @@ impl Cluster {
             self.slots.rebind(&mut self.nodes, slot, self.me);
         }
         self.slots.recent_imports = taken_over;
-        self.take_final_offers(old_master, now);
+        self.take_final_offers(now);
         self.complete_manual_failover();
         self.election.forget();
         self.begin_own_sets(old_master, now);

@@ -20,6 +20,7 @@ mod moves_and_failovers;
 mod open_offers;
 mod orders;
 mod returning_target;
+mod rival_successors;
 mod second_masters;
 mod siblings;
 mod stable;
