@@ -80,7 +80,10 @@ impl Cluster {
                 self.slots.requests.retain(|slot, _| !slots.contains(*slot));
             }
             ("doubted", _) => slots.iter().for_each(|slot| self.share_doubt(slot)),
-            ("lost", _) => self.slots.has_dropped_shard_keys = true,
+            ("lost", _) => {
+                self.slots.has_dropped_shard_keys = true;
+                self.forget_offers(&slots);
+            }
             _ => {}
         }
         self.finish(now);

@@ -1,7 +1,7 @@
 //! Two replicas of the target of a move are promoted. The slot stays with the earlier one, which has its latest writes.
 
 use base::Slot;
-use cluster::{Config, MoveNote, SetSlot};
+use cluster::{Config, Effect, MoveNote, SetSlot};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted};
@@ -103,4 +103,19 @@ fn it_does_so_if_it_hears_of_the_earlier_one_only_after_its_promotion() {
         net.apart.clear();
         assert_stays_with_earlier(&mut net, slot);
     }
+}
+
+#[test]
+fn it_does_so_if_it_knows_only_that_its_master_has_deleted_the_keys() {
+    let (mut net, slot) = migrated();
+    net.apart = [[EARLIER, LATER]].into();
+    replace_target_in_part(&mut net);
+    for (node, effect) in std::mem::take(&mut net.seen) {
+        if let (TARGET, Effect::TellReplicas(note, slots)) = (node, effect) {
+            net.with(LATER, |node, now| node.apply_move_note(&note.text(&slots), now));
+        }
+    }
+    promote_later(&mut net);
+    net.apart.clear();
+    assert_stays_with_earlier(&mut net, slot);
 }
