@@ -115,8 +115,9 @@ impl Cluster {
         let Some(offer) = self.slots.offers.get(&slot) else { return };
         let is_outdated = match action {
             SetSlot::Node(id) => id != self.nodes[self.my_master()].id,
-            // It cancels only an import by MIGRATE that is still open on the master.
-            SetSlot::Stable => offer.is_final && !offer.is_taken,
+            // It cancels only an import by MIGRATE that is still open on the master. After a restart that is unknown, but
+            // then the offer takes no slot from the source: it only keeps the keys.
+            SetSlot::Stable => offer.is_final && !offer.is_taken && !offer.is_stored,
             SetSlot::Migrating(_) | SetSlot::Importing(_) => true,
         };
         if !is_outdated {

@@ -1,9 +1,9 @@
 //! SETSLOT STABLE around the end of a move. It must not undo a move that has ended, and must cancel one that has not.
 
 use base::Slot;
-use cluster::{Effect, MoveNote, SetSlot};
+use cluster::{Config, Effect, MoveNote, SetSlot};
 
-use crate::kit::Net;
+use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted};
 use crate::moves_and_failovers::{TARGET_REPLICA, prepared};
 
@@ -112,4 +112,30 @@ fn a_successor_leaves_a_slot_whose_import_was_cancelled() {
     net.advance(2000);
     fail_over(&mut net);
     assert!(net.nodes[0].serves(slot) && !has_deleted(&net, 0, slot));
+}
+
+/// Its `nodes.conf` does not say whether the master has run SETSLOT NODE.
+#[test]
+fn a_successor_that_has_restarted_before_stable_keeps_the_keys() {
+    for has_ended in [true, false] {
+        let (mut net, slot) = importing();
+        let (target, config) = (net.id(TARGET), Config { syncs_set_slot: true, ..config(TARGET_REPLICA) });
+        net.with(TARGET_REPLICA, |node, now| node.set_config(config, now));
+        net.silent.insert(TARGET);
+        match has_ended {
+            true => set_slot(&mut net, slot, SetSlot::Node(target)),
+            false => replicate(&mut net, slot, SetSlot::Node(target)),
+        }
+        net.command(0, "bumpepoch").unwrap();
+        net.kill(TARGET_REPLICA);
+        net.restart(TARGET_REPLICA);
+        net.with(TARGET_REPLICA, |node, now| node.log_loaded(true, now));
+        net.advance(500);
+        set_slot(&mut net, slot, SetSlot::Stable);
+        if has_ended {
+            net.ok(0, &format!("setslot {slot} node {target}"));
+        }
+        fail_over(&mut net);
+        assert_eq!([TARGET_REPLICA, 0].map(|i| net.nodes[i].serves(slot)), [has_ended, !has_ended]);
+    }
 }
