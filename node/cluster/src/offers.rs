@@ -216,9 +216,7 @@ impl Cluster {
 
     /// Whether a later master of this shard may yet reclaim slots of this one, without the writes that this one would accept.
     fn has_successor_with_doubts(&self) -> bool {
-        let myself = self.myself();
-        let mut doubters = self.nodes().filter(|node| node.has_doubts && !node.is_failed());
-        doubters.any(|node| node.shard_id == myself.shard_id && node.config_epoch > myself.config_epoch)
+        self.shard_masters_with_doubts().any(|node| node.config_epoch > self.myself().config_epoch)
     }
 
     fn take_offer(&mut self, slot: Slot, now: u64) {

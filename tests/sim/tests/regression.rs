@@ -187,6 +187,12 @@ fn a_replaced_master_waits_for_the_doubts_of_its_successor() {
     check_moves(9_580_165, Options::of_seed(9_580_165));
 }
 
+/// With `--small`. Two successors of a source reclaimed the same slots in the same millisecond.
+#[test]
+fn two_masters_of_a_shard_take_turns_to_reclaim() {
+    check_moves(9_601_073, Options { masters: 3, replicas: 2, ..Options::of_seed(9_601_073) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {
