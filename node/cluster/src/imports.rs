@@ -125,6 +125,26 @@ impl Cluster {
         confirmed
     }
 
+    /// Takes a new epoch if a claim of a source could still arrive, and beat the imports from before the time `heard`.
+    fn outbid_late_claims(&mut self, heard: u64) {
+        let ending = || self.slots.recent_imports.values().filter(|import| import.since < heard);
+        // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
+        // but that its successor is likely to have passed.
+        let is_unheard = ending().any(|import| self.nodes[import.from].is_failed());
+        // A source with a greater epoch may have claimed the slot with it, in a packet that later ones have overtaken.
+        let is_outranked = ending().any(|import| {
+            !import.trusts_source
+                && !self.nodes[import.from].sibling
+                && self.node_epoch(import.from) > self.myself().config_epoch
+        });
+        if (is_unheard || is_outranked) && self.myself().is_master() && self.bump_epoch() {
+            if is_unheard {
+                probe::mark(Mark::ImportOutbidsUnheardSource);
+            }
+            self.broadcast_pong(self.clock);
+        }
+    }
+
     /// Removes the entries of `recent_imports` that all nodes know about by now. After that, a claim with a greater
     /// epoch is accepted as usual.
     pub(crate) fn expire_recent_imports(&mut self) {
@@ -133,16 +153,7 @@ impl Cluster {
             && let Some(heard) = self.oldest_contact()
         {
             let heard = self.confirm_contact(heard);
-            // A source that was replaced has not been heard. Its claim may still come, with an epoch that nobody has seen,
-            // but that its successor is likely to have passed.
-            let is_unheard = |import: &Import| import.since < heard && self.nodes[import.from].is_failed();
-            if self.slots.recent_imports.values().any(is_unheard)
-                && self.myself().is_master()
-                && self.bump_epoch()
-            {
-                probe::mark(Mark::ImportOutbidsUnheardSource);
-                self.broadcast_pong(self.clock);
-            }
+            self.outbid_late_claims(heard);
             let before = self.slots.recent_imports.len();
             // A sibling's sign of life has no claims, so it does not show that the source knows of the import.
             let mut to_ask = Vec::new();

@@ -193,6 +193,12 @@ fn two_masters_of_a_shard_take_turns_to_reclaim() {
     check_moves(9_601_073, Options { masters: 3, replicas: 2, ..Options::of_seed(9_601_073) });
 }
 
+/// With `--small`. A claim of the source, with a greater epoch than the target's, arrived after the source's later packets.
+#[test]
+fn an_import_outlasts_an_overtaken_claim_of_its_source() {
+    check_moves(9_602_924, Options { masters: 3, replicas: 1, ..Options::of_seed(9_602_924) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {

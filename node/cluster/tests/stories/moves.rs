@@ -444,3 +444,25 @@ fn setslot_node_closes_a_slot_that_the_source_keeps_open_only_if_that_is_empty()
         assert_eq!(net.nodes[0].has_open_slots(), keys > 0);
     }
 }
+
+/// Packets on different connections can overtake each other.
+#[test]
+fn a_claim_of_the_source_that_arrives_after_its_later_packets_does_not_undo_a_move() {
+    let (mut net, slot, _, c) = importing();
+    net.mute.insert(0);
+    net.with(0, |node, _| node.raise_current_epoch(100));
+    net.command(0, "bumpepoch").unwrap();
+    net.last_sent.clear();
+    while !net.last_sent.contains_key(&0) {
+        net.advance(50);
+    }
+    let late = net.last_sent[&0].clone();
+    for i in [2, 0] {
+        net.ok(i, &format!("setslot {slot} node {c}"));
+    }
+    net.mute.clear();
+    net.advance(5000);
+    net.deliver(0, 2, &late);
+    net.advance(5000);
+    assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
+}
