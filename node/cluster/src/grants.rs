@@ -336,12 +336,6 @@ impl Cluster {
         self.myself().is_master() && !doubted.is_empty() && doubted.iter().any(|slot| self.is_in_doubt(slot))
     }
 
-    /// The working masters of this shard that have announced slots in doubt.
-    pub(crate) fn shard_masters_with_doubts(&self) -> impl Iterator<Item = &Node> {
-        let shard = self.myself().shard_id;
-        self.nodes().filter(move |node| node.has_doubts && node.shard_id == shard && !node.is_failed())
-    }
-
     /// Called when this node joins another shard, which does not have the keys of the slots in doubt.
     pub(crate) fn forget_doubts(&mut self) {
         let is_owned = |slot: &Slot| self.slots.owner(*slot).is_some();
@@ -389,7 +383,8 @@ impl Cluster {
             || slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
         // Two masters of a shard can have the same doubts, and hear all nodes from the same time. They take turns, or both
         // would accept writes.
-        let turn = self.shard_masters_with_doubts().filter(|node| node.id < self.my_id()).count() as u64;
+        let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
+        let turn = mates.filter(|node| node.has_doubts && node.id < self.my_id()).count() as u64;
         let pause = self.config.manual_failover_timeout;
         if !self.has_heard_all_for(0, pause * (1 + u64::from(is_last_resort)) + turn * pause / 4) {
             return;

@@ -409,7 +409,8 @@ impl Parsed {
         cluster.restore_kept_open(&self.kept_open);
         cluster.slots.interrupt_migrations();
         cluster.predecessor = self.predecessor.filter(|_| cluster.myself().is_master());
-        let is_replaced = cluster.myself().serves_slots() && cluster.has_successor(cluster.myself());
+        // A successor counts even if it was flagged as failed, because it may return with later writes.
+        let is_replaced = cluster.myself().serves_slots() && cluster.later_masters().next().is_some();
         cluster.slots.replaced_at = (is_replaced && !cluster.config.is_group).then_some(now);
         cluster.slots.once_granted = self.once_granted.iter().filter(|slot| cluster.serves(*slot)).collect();
         for (giver, slots) in self.recent_imports {

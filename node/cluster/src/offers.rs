@@ -30,7 +30,7 @@ use crate::grants::CLAIM_WAIT_MS;
 use crate::handover::slot_count_text;
 use crate::imports::Import;
 use crate::move_notes::MoveNote;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::slot_commands::SetSlot;
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
@@ -216,7 +216,14 @@ impl Cluster {
 
     /// Whether a later master of this shard may yet reclaim slots of this one, without the writes that this one would accept.
     fn has_successor_with_doubts(&self) -> bool {
-        self.shard_masters_with_doubts().any(|node| node.config_epoch > self.myself().config_epoch)
+        self.later_masters().any(|node| node.has_doubts && !node.is_failed())
+    }
+
+    /// The masters of this shard that have a greater epoch than this one.
+    pub(crate) fn later_masters(&self) -> impl Iterator<Item = &Node> {
+        let myself = self.myself();
+        let masters = self.nodes().filter(|node| node.is_master() && node.shard_id == myself.shard_id);
+        masters.filter(|node| node.config_epoch > myself.config_epoch)
     }
 
     fn take_offer(&mut self, slot: Slot, now: u64) {

@@ -199,6 +199,12 @@ fn an_import_outlasts_an_overtaken_claim_of_its_source() {
     check_moves(9_602_924, Options { masters: 3, replicas: 1, ..Options::of_seed(9_602_924) });
 }
 
+/// With `--small`. A replaced master restarted while its successor was flagged as failed, and served a slot in doubt.
+#[test]
+fn a_restart_does_not_end_the_wait_for_a_successor() {
+    check_moves(9_603_276, Options { masters: 3, replicas: 1, ..Options::of_seed(9_603_276) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {

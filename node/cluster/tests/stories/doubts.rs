@@ -209,3 +209,15 @@ fn a_replaced_master_with_an_open_offer_and_its_successor_do_not_wait_for_each_o
         assert!(is_served_by(&net, offered, usize::from(!is_granted)), "{is_granted}");
     }
 }
+
+#[test]
+fn a_replaced_master_that_restarts_while_its_successor_is_away_still_waits_for_it() {
+    let mut net = Net::cluster(5, 5);
+    let slot = replace_with_doubt(&mut net);
+    net.silent.insert(SOURCE_REPLICA);
+    net.advance(5000);
+    net.kill(0);
+    net.restart(0);
+    net.silent.clear();
+    assert_writes_last(&mut net, slot);
+}
