@@ -66,7 +66,14 @@ async fn assign_role(world: &'static World, machine: usize) -> Option<Value> {
     eventually(async || match attempt().await {
         _ if process.exit().is_some() => Ok(None),
         Some((reply, info)) if reply.text().starts_with("OK") => Ok(Some(info)),
-        Some((reply, _)) => Err((HEALS, format!("{node} refuses {order}: {reply}"))),
+        Some((reply, _)) => {
+            // A FAILOVER whose connection was reset can begin after INFO has shown none.
+            if reply.error().is_some_and(|error| error.contains("while failing over")) {
+                kernel::count("a FAILOVER that has begun late is aborted");
+                world.order(node, "FAILOVER ABORT").await;
+            }
+            Err((HEALS, format!("{node} refuses {order}: {reply}")))
+        }
         None => Err((HEALS, format!("{node} does not answer"))),
     })
     .await
