@@ -154,6 +154,32 @@ fn a_silent_replica_times_out_while_its_core_is_busy() {
 }
 
 #[test]
+fn a_replica_does_not_time_out_for_a_stall_of_its_master() {
+    let (master, replica) = (Server::start(1, &[]), Server::start(1, &[]));
+    follow(&replica, master.ingress);
+    let mut client = master.client();
+    expect(&mut client, "SET a 1;WAIT 1 0;CONFIG SET repl-timeout 3;DEBUG SLEEP 4", "+OK");
+    expect(&mut client, "SET a 2;WAIT 1 0", ":1");
+    assert!(!master.process.log().contains("timedout"));
+}
+
+#[test]
+fn nor_does_it_while_its_snapshot_waits_for_a_busy_core() {
+    let master = Server::start(3, &["--repl-timeout", "1", "--rdb-key-save-delay", "100000"]);
+    let (mut client, mut replica) = (master.client_on(0), master.client_on(0));
+    (0..1000).for_each(|number| expect(&mut client, &format!("SET {{{}}}{number} 1", KEYS[1]), "+OK"));
+    expect(&mut replica, "REPLCONF capa eof", "+OK");
+    expect(&mut replica, "PSYNC ? -1", "+FULLRESYNC");
+    expect(&mut master.core(1), "DEBUG SLEEP 4", "+OK");
+    expect(&mut client, "CONFIG SET rdb-key-save-delay 0", "+OK");
+    wait_until("the snapshot is sent", || {
+        let log = master.process.log();
+        assert!(!log.contains("timedout"));
+        log.contains("Waiting for REPLCONF ACK")
+    });
+}
+
+#[test]
 fn a_replica_that_sends_a_long_request_is_closed_with_that_reason() {
     let (master, _replica) = pair();
     let requests = ["*2\r\n$8\r\nREPLCONF\r\n$99999999\r\n", "*99999999\r\n"];

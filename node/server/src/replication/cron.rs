@@ -137,10 +137,10 @@ fn ping_replicas(core: &mut Core, scope: Scope, is_due: bool) {
 
 /// Closes the replicas that are silent, or have been above their soft limit for too long.
 fn drop_failing_replicas(core: &mut Core, scope: Scope) {
-    let Core { env, replication, telemetry, .. } = core;
+    let Core { env, clients, replication, telemetry, .. } = core;
     let has_dropped = replication.change(scope, |stream| {
         let before = stream.replicas.len();
-        stream.drop_silent_replicas(env);
+        stream.drop_silent_replicas(env, clients);
         stream.limit_output(env, telemetry);
         stream.replicas.len() < before
     });

@@ -6,11 +6,15 @@ use base::probe::{self, Mark};
 use config::{BufferLimit, Config};
 use runtime::log::warning;
 
+use crate::client::Clients;
 use crate::client::limits::log_slow_reader;
 use crate::process::env::Env;
 use crate::replication::Stream;
-use crate::replication::replicas::{Replica, ReplicaState};
+use crate::replication::replicas::ReplicaState;
 use crate::telemetry::Telemetry;
+
+/// A replica must still be silent after this time. The first look may follow a stall, and come before its acknowledgements are read.
+const SECOND_LOOK_MS: u64 = 500;
 
 /// The output buffer limit of replicas: at least the size of the backlog, which exists so that replicas can lag
 /// that far.
@@ -37,20 +41,27 @@ impl Stream {
         self.trim(env.config().replication.repl_backlog_size);
     }
 
-    /// Drops the replicas that have been silent for `repl-timeout`.
-    pub(super) fn drop_silent_replicas(&mut self, env: &Env) {
-        let timeout_ms = u64::from(env.config().replication.repl_timeout) * 1000;
+    /// Drops the replicas that have been silent for `repl-timeout`, unless that may be the fault of this server.
+    pub(super) fn drop_silent_replicas(&mut self, env: &Env, clients: &Clients) {
+        let (now_ms, timeout_ms) = (env.steady_ms(), u64::from(env.config().replication.repl_timeout) * 1000);
         // A busy sibling may not have read what its replica has sent. The replication thread has.
-        let is_heard = |replica: &&Replica| replica.core == env.index() || replica.traffic.is_some();
-        let is_silent = |replica: &&Replica| {
-            replica.is_dead(env.steady_ms(), timeout_ms) || self.replicas.is_abandoned(replica)
-        };
-        let silent = self.replicas.iter().filter(is_heard).filter(is_silent);
-        for (core, index) in Vec::from_iter(silent.map(|replica| (replica.core, replica.index))) {
+        let heard = self.replicas.iter().filter(|it| it.core == env.index() || it.traffic.is_some());
+        let states = heard.map(|replica| {
+            // A replica takes no bytes while its snapshot waits for a busy core.
+            let is_starved = replica.stage == ReplicaState::Receiving
+                && clients.get(replica.index).is_some_and(|it| !it.is_sending() && it.unsent() == 0);
+            let is_silent = replica.is_dead(now_ms, timeout_ms) && !is_starved;
+            (replica.core, replica.index, is_silent, self.replicas.is_abandoned(replica))
+        });
+        for (core, index, is_silent, is_abandoned) in Vec::from_iter(states) {
             let Some(replica) = self.replicas.get(core, index) else { continue };
-            let phase = if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
-            warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
-            replica.stage = ReplicaState::Dropped;
+            replica.silent_at_ms = is_silent.then(|| replica.silent_at_ms.unwrap_or(now_ms));
+            if is_abandoned || replica.silent_at_ms.is_some_and(|at_ms| now_ms >= at_ms + SECOND_LOOK_MS) {
+                let phase =
+                    if replica.stage == ReplicaState::Online { "streaming sync" } else { "full sync" };
+                warning!("Disconnecting timedout replica ({phase}): {}", replica.name());
+                replica.stage = ReplicaState::Dropped;
+            }
         }
     }
 }

@@ -114,6 +114,8 @@ pub struct Replica {
     pub(super) cursor: u64,
     /// Since when it has been above the soft output buffer limit, steady ms; 0 if it is not.
     pub(super) over_soft_ms: u64,
+    /// When it was found to have exceeded `repl-timeout`, unless it has been seen since.
+    pub(super) silent_at_ms: Option<u64>,
     /// Set once the replication thread has its connection: what its core has yet to count.
     pub(super) traffic: Option<Traffic>,
     /// The offset it has applied. Until it says so, it may lack even the writes at offset 0, which came before the backlog.
@@ -161,7 +163,7 @@ impl Replica {
 
     /// Notes that it is alive: it acknowledged, or took bytes of a snapshot.
     pub fn note_seen(&mut self, now_ms: u64) {
-        self.last_seen_ms = now_ms;
+        (self.last_seen_ms, self.silent_at_ms) = (now_ms, None);
     }
 
     /// Notes that it has applied the stream up to `acked` and fsynced it up to `synced`. Returns whether it can take
@@ -169,7 +171,7 @@ impl Replica {
     pub fn acknowledge(&mut self, acked: u64, synced: Option<u64>, now_ms: u64) -> bool {
         self.acked = self.acked.max(Some(acked));
         (self.synced, self.has_aof) = (self.synced.max(synced), synced.is_some());
-        self.last_seen_ms = now_ms;
+        self.note_seen(now_ms);
         let loaded = self.stage == ReplicaState::Loading;
         if loaded {
             self.stage = ReplicaState::Online;
