@@ -372,7 +372,8 @@ impl Cluster {
     }
 
     /// Claims these slots if no other node wants them.
-    pub(crate) fn settle_slots_in_doubt(&mut self) {
+    pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
+        let due_since = self.slots.reclaim_due_since.take().unwrap_or(now);
         let slots = self.slots_left_in_doubt();
         if slots.is_empty() || !self.may_resume(0) {
             return;
@@ -381,12 +382,15 @@ impl Cluster {
         let mut owners = slots.iter().filter_map(|slot| Some(&self.nodes[self.slots.owner(*slot)?]));
         let is_last_resort = owners.any(|owner| owner.is_master() && !owner.is_failed())
             || slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
-        // Two masters of a shard can have the same doubts, and hear all nodes from the same time. They take turns, or both
+        if is_last_resort && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout) {
+            return;
+        }
+        // Two masters of a shard can have the same doubts, and the same packet ends their wait. They take turns, or both
         // would accept writes.
         let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
         let turn = mates.filter(|node| node.has_doubts && node.id < self.my_id()).count() as u64;
-        let pause = self.config.manual_failover_timeout;
-        if !self.has_heard_all_for(0, pause * (1 + u64::from(is_last_resort)) + turn * pause / 4) {
+        if now < due_since + turn * self.config.manual_failover_timeout / 4 {
+            self.slots.reclaim_due_since = Some(due_since);
             return;
         }
         for &slot in &slots {

@@ -25,14 +25,14 @@ impl Cluster {
             && self.slots.replaced_at.is_none()
             && self.slots_left_in_doubt().is_empty()
         {
-            self.slots.in_contact_since = None;
+            (self.slots.in_contact_since, self.slots.reclaim_due_since) = (None, None);
             return;
         }
         self.watch_contact(now);
         self.settle_offers(now);
         self.settle_succession();
         self.settle_grants(now);
-        self.settle_slots_in_doubt();
+        self.settle_slots_in_doubt(now);
     }
 
     fn watch_contact(&mut self, now: u64) {

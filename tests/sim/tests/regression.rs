@@ -187,10 +187,12 @@ fn a_replaced_master_waits_for_the_doubts_of_its_successor() {
     check_moves(9_580_165, Options::of_seed(9_580_165));
 }
 
-/// With `--small`. Two successors of a source reclaimed the same slots in the same millisecond.
+/// With `--small`. Two successors of a source reclaimed the same slots in the same millisecond. 9604662: the wait of both ended
+/// when a silent node was flagged as failed.
 #[test]
 fn two_masters_of_a_shard_take_turns_to_reclaim() {
     check_moves(9_601_073, Options { masters: 3, replicas: 2, ..Options::of_seed(9_601_073) });
+    check_moves(9_604_662, Options { masters: 4, replicas: 1, ..Options::of_seed(9_604_662) });
 }
 
 /// With `--small`. A claim of the source, with a greater epoch than the target's, arrived after the source's later packets.

@@ -93,17 +93,30 @@ fn late_news_of_a_successor_does_not_outlast_the_next_promotion() {
 /// Two successors of a source can have the same slot in doubt. The writes of one would be lost if both reclaimed it.
 #[test]
 fn two_that_hear_all_nodes_from_the_same_time_do_not_both_reclaim_a_slot() {
-    let net = join_shards(&Net::cluster(4, 0), 3);
-    let [slot] = first_slot(&net, 0);
-    let restart = |(i, node): (usize, &Cluster)| {
-        let text = node.nodes_conf().replace(" 0-", " 1-");
-        let doubt = if [0, 3].contains(&i) { " slotsInDoubt 0-0" } else { "" };
-        Cluster::load(&format!("{}{doubt}\n", text.trim_end()), config(i), Random::from_number(1), net.now)
+    for silence in [0, 1900] {
+        let net = join_shards(&Net::cluster(4, 0), 3);
+        let [slot] = first_slot(&net, 0);
+        let restart = |(i, node): (usize, &Cluster)| {
+            let text = node.nodes_conf().replace(" 0-", " 1-");
+            let doubt = if [0, 3].contains(&i) { " slotsInDoubt 0-0" } else { "" };
+            Cluster::load(
+                &format!("{}{doubt}\n", text.trim_end()),
+                config(i),
+                Random::from_number(1),
+                net.now,
+            )
             .unwrap()
-    };
-    let mut net = Net::of(net.nodes.iter().enumerate().map(restart).collect(), net.now);
-    assert!([0, 3].iter().all(|i| net.nodes[*i].slots_in_doubt() == [slot]));
-    net.advance(30_000);
-    let reclaimers = Vec::from_iter([0, 3].into_iter().filter(|i| net.logged(*i, "Reclaimed")));
-    assert!(matches!(reclaimers[..], [one] if is_served_by(&net, slot, one)), "{reclaimers:?}");
+        };
+        let mut net = Net::of(net.nodes.iter().enumerate().map(restart).collect(), net.now);
+        assert!([0, 3].iter().all(|i| net.nodes[*i].slots_in_doubt() == [slot]));
+        // A node that is silent for a while ends the wait of both with its next packet.
+        net.advance(4500);
+        net.silent.insert(1);
+        net.advance(silence);
+        net.silent.clear();
+        net.reset_links(1);
+        net.advance(30_000);
+        let reclaimers = Vec::from_iter([0, 3].into_iter().filter(|i| net.logged(*i, "Reclaimed")));
+        assert!(matches!(reclaimers[..], [one] if is_served_by(&net, slot, one)), "{reclaimers:?}");
+    }
 }
