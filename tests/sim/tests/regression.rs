@@ -207,6 +207,12 @@ fn a_restart_does_not_end_the_wait_for_a_successor() {
     check_moves(9_603_276, Options { masters: 3, replicas: 1, ..Options::of_seed(9_603_276) });
 }
 
+/// With `--small`. The question of SETSLOT STABLE went into a half-open link, and was answered on the next one.
+#[test]
+fn a_repair_outlasts_a_half_open_link() {
+    check_moves(9_611_016, Options { masters: 3, replicas: 1, ..Options::of_seed(9_611_016) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {

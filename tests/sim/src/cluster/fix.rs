@@ -17,6 +17,17 @@ impl World {
         }
     }
 
+    /// SETSLOT STABLE leaves a slot open until the other node has said that it has no keys. If the link to that node is half
+    /// open, the question arrives when the link has been replaced, which takes twice the node timeout after the next ping.
+    pub(crate) fn await_answers_about_keys(&mut self) -> Result<(), String> {
+        let deadline = self.now + 3 * self.options.node_timeout;
+        let awaits = |brain: &Cluster| brain.open_slots().any(|slot| brain.awaits_other_holder(slot));
+        while self.now < deadline && !self.masters_where(awaits).is_empty() {
+            self.run(self.now + 500)?;
+        }
+        Ok(())
+    }
+
     fn masters_where(&self, is: impl Fn(&Cluster) -> bool) -> Vec<usize> {
         let holds = |brain: &Cluster| brain.myself().is_master() && is(brain);
         (0..self.nodes.len()).filter(|i| self.nodes[*i].cluster.as_ref().is_some_and(holds)).collect()

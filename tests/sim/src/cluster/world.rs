@@ -121,6 +121,7 @@ pub fn run_seed(seed: u64, options: Options) -> Result<Outcome, String> {
             world.fix_slots();
             world.run(world.now + wait_ms)?;
         }
+        world.await_answers_about_keys()?;
         world.run_until_whole()?;
         if let Some(why) = world.wrong_after_moves() {
             return Err(format!("after the repair: {why}"));
