@@ -87,9 +87,13 @@ impl Cluster {
         // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
         let master = &self.nodes[my_master];
         let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;
+        // The keys of an import are with its source, or with a master that has replaced it.
+        let stands_for = |source: NodeIndex| {
+            source == claimer || self.same_shard(source, claimer) && epoch > self.nodes[source].config_epoch
+        };
         let is_from_other = |slot| {
             self.is_arriving(slot)
-                && self.importing_from(slot) != Some(claimer)
+                && !self.importing_from(slot).is_some_and(stands_for)
                 && !self.is_rival_for(slot, claimer)
         };
         let is_outdated = |slot: Slot| {

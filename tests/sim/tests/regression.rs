@@ -213,6 +213,12 @@ fn a_repair_outlasts_a_half_open_link() {
     check_moves(9_611_016, Options { masters: 3, replicas: 1, ..Options::of_seed(9_611_016) });
 }
 
+/// With `--small`. An importer ignored the older of two successors of its source, and ended the import without the keys.
+#[test]
+fn an_import_yields_to_the_older_successor_of_its_source() {
+    check_moves(9_621_699, Options { masters: 5, replicas: 1, ..Options::of_seed(9_621_699) });
+}
+
 /// With `--small`. SETSLOT STABLE after SETSLOT NODE made the target's replica forget the slot, and both shards failed over.
 #[test]
 fn a_move_that_has_ended_is_not_cancelled() {

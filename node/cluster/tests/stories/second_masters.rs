@@ -1,9 +1,10 @@
 //! An asynchronous failover can leave a shard with two masters. Here these are node 0 and a later one.
 
-use cluster::{Cluster, Random, SlotSet, wire};
+use cluster::{Cluster, MoveNote, Random, SlotSet, wire};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
+use crate::moves_and_failovers::tell;
 
 /// Restarts all nodes with `second` in the shard of node 0.
 pub fn join_shards(net: &Net, second: usize) -> Net {
@@ -119,4 +120,22 @@ fn two_that_hear_all_nodes_from_the_same_time_do_not_both_reclaim_a_slot() {
         let reclaimers = Vec::from_iter([0, 3].into_iter().filter(|i| net.logged(*i, "Reclaimed")));
         assert!(matches!(reclaimers[..], [one] if is_served_by(&net, slot, one)), "{reclaimers:?}");
     }
+}
+
+#[test]
+fn an_importer_accepts_the_claim_of_the_older_one_if_that_has_replaced_its_source() {
+    let (importer, older, later) = (2, 5, 10);
+    let mut net = Net::cluster(5, 10);
+    let ([slot], kept) = (first_slot(&net, 0), net.nodes[0].myself().slots.iter().last().unwrap());
+    net.ok(importer, &format!("setslot {slot} importing {}", net.id(0)));
+    // The older one has a slot in doubt, so the source stays a master, and the later one takes only that slot.
+    let target = net.id(3);
+    tell(&mut net, older, MoveNote::Granted(target), kept);
+    net.apart = [[importer, older]].into();
+    net.ok(older, "failover takeover");
+    net.advance(1500);
+    net.ok(later, "failover takeover");
+    net.apart.clear();
+    net.advance(30_000);
+    assert!(is_served_by(&net, slot, older) && !has_deleted(&net, older, slot));
 }
