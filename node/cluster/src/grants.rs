@@ -200,8 +200,10 @@ impl Cluster {
             let is_ours = |slot| self.slots.owner(slot).is_some_and(|owner| self.same_shard(owner, self.me));
             // A target without slots is no voter, so `lapse` does not wait for it.
             let is_missing = |to: &Node| to.is_failed() && to.is_master() && !self.has_successor(to);
-            let has_lapsed =
-                self.may_resume(grant.since) && !self.find_node(grant.to).is_some_and(is_missing);
+            // This node may have missed the promotion of a replica that has the same slots in doubt.
+            let has_lapsed = self.may_resume(grant.since)
+                && !self.find_node(grant.to).is_some_and(is_missing)
+                && !(self.myself().is_master() && self.has_successor_with_doubts());
             if grant.must_lapse
                 && (has_lapsed || self.myself().is_replica() && !grant.slots.iter().any(is_ours))
             {

@@ -215,7 +215,7 @@ impl Cluster {
     }
 
     /// Whether a later master of this shard may yet reclaim slots of this one, without the writes that this one would accept.
-    fn has_successor_with_doubts(&self) -> bool {
+    pub(crate) fn has_successor_with_doubts(&self) -> bool {
         self.later_masters().any(|node| node.has_doubts && !node.is_failed())
     }
 

@@ -207,6 +207,12 @@ fn a_restart_does_not_end_the_wait_for_a_successor() {
     check_moves(9_603_276, Options { masters: 3, replicas: 1, ..Options::of_seed(9_603_276) });
 }
 
+/// With `--small`. A master had missed that it was replaced, and served its granted slots again while the successor reclaimed them.
+#[test]
+fn a_grant_outlasts_the_doubts_of_an_unnoticed_successor() {
+    check_moves(9_650_489, Options { masters: 3, replicas: 2, ..Options::of_seed(9_650_489) });
+}
+
 /// With `--small`. The question of SETSLOT STABLE went into a half-open link, and was answered on the next one.
 #[test]
 fn a_repair_outlasts_a_half_open_link() {
