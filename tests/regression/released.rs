@@ -330,13 +330,22 @@ fn logs_with_numbered_writes() {
     }
 }
 
-#[test]
-fn snapshots_with_a_config_epoch() {
-    let server = open(ringmaster(2, &["--bootstrap", "yes"]), "0.3.0/epochs", &[]);
+fn assert_snapshots_load(sample: &str) {
+    let server = open(ringmaster(2, &["--bootstrap", "yes"]), sample, &[]);
     for (core, line) in [(0, "GET b"), (1, "GET a")] {
         let mut client = Client::connect_when_ok(server.port + core);
         assert_eq!(client.line(line).text(), "saved");
     }
+}
+
+#[test]
+fn snapshots_with_a_config_epoch() {
+    assert_snapshots_load("0.3.0/epochs");
+}
+
+#[test]
+fn snapshots_whose_manifest_says_that_the_aof_was_on() {
+    assert_snapshots_load("0.3.0/saved-with-aof");
 }
 
 /// A replica of the process that was killed. Only the second core has logged the last write.

@@ -131,7 +131,7 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
         }
     };
     let members = Vec::from_iter((0..homes.len()).map(member));
-    let has_later_save = has_later_save(homes, &dumps);
+    let has_later_save = has_later_save(directory, &dumps);
     let drops_aofs = drops_aofs(directory, config, &members, has_later_save)?;
     if appendonly && drops_aofs {
         probe::mark(Mark::LaterSaveReplacesAofs);
@@ -179,10 +179,14 @@ pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
 }
 
 /// Whether `dumps` were saved with the AOF off, after its last write.
-fn has_later_save(homes: &[Home], dumps: &[Option<&Holding>]) -> bool {
+fn has_later_save(directory: &Directory, dumps: &[Option<&Holding>]) -> bool {
+    let homes = &directory.homes;
     let written = homes.iter().map(|home| home.aof_written_us).max().unwrap_or(0);
     let is_later = |home: &Home, dump: &Holding| {
-        dump.stamp > written && !(home.is_dump_replaceable && home.dump.as_ref() == Some(dump))
+        // The note of a core comes after the save and is not synced, so a crash can lose it.
+        let is_noted = home.is_dump_replaceable && home.dump.as_ref() == Some(dump);
+        let has_aof = directory.last_save.iter().flatten().any(|it| it.has_aof && it.stamp == dump.stamp);
+        dump.stamp > written && !is_noted && !has_aof
     };
     homes.len() > 1 && homes.iter().zip(dumps).any(|(home, dump)| dump.is_some_and(|it| is_later(home, it)))
 }

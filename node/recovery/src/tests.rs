@@ -85,6 +85,8 @@ const TABLE: &str = "
     aof new saved=1 | base dump=1     | dump=1 | ! has no AOF
     aof saved=1     | dump=1          | base old outdated dump=1 leaving | KeepDump Dump, SetAofAside KeepDump Dump
     aof saved=1     | base old dump=1 | base old dump=1         | MarkOutdated KeepDump Aof, MarkOutdated KeepDump Aof
+    aof saved=1 beside-aof | base old dump=1 | base old dump=1  | KeepDump Aof, KeepDump Aof
+    aof saved=1 beside-aof | base old dump=2 | base old dump=2  | MarkOutdated KeepDump Aof, MarkOutdated KeepDump Aof
     saved=1         | base old dump=1 | base old dump=1 leaving | SetAofAside Dump, SetAofAside Dump
     aof saved=1     | base old dump=1 | base old dump=1 leaving | ! Start once with cores 2
     aof new         | run=1           | run=1 set leaving       | ! Start once with cores 2
@@ -154,7 +156,9 @@ fn outcome(settings: &str, homes: &[&str]) -> Result<String, String> {
         boot: 0,
     };
     for (word, save) in words(settings) {
-        let entry = |core| Entry { stamp: holding(save, core).stamp, slots: Slot::all().take(1).collect() };
+        let has_aof = words(settings).any(|(word, _)| word == "beside-aof");
+        let entry =
+            |core| Entry { stamp: holding(save, core).stamp, slots: Slot::all().take(1).collect(), has_aof };
         match word {
             "aof" => config.persistence.appendonly = true,
             "strict" => config.persistence.aof_load_truncated = false,
@@ -163,6 +167,7 @@ fn outcome(settings: &str, homes: &[&str]) -> Result<String, String> {
             "rewind" => config.ringmaster.load_mismatched_files = MismatchedFiles::Rewind,
             "import" => directory.unfinished = Some(Operation::Import),
             "new" => directory.unfinished = Some(Operation::NewAofs),
+            "beside-aof" => {}
             "saved" if save == 0 => directory.last_save = Err("is damaged".to_owned()),
             "saved" => directory.last_save = Ok(vec![entry(0), entry(1)]),
             _ => panic!("{word}"),

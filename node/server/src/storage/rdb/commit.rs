@@ -43,6 +43,8 @@ pub struct Plan {
     pub(super) parts: Vec<Part>,
     /// The slots that were being copied to a core.
     pub(super) arriving: SlotSet,
+    /// The AOFs of all cores were in force.
+    pub(super) has_aof: bool,
 }
 
 /// How a save has ended.
@@ -222,6 +224,7 @@ impl Plan {
         let entry = |part: &Part| Entry {
             stamp: part.holding.stamp,
             slots: if part.is_master { part.holding.all_slots() } else { SlotSet::default() },
+            has_aof: self.has_aof,
         };
         let entries: Vec<Entry> = self.parts.iter().map(entry).collect();
         // Before the rename, because an error after it would pass for one that has changed nothing.
@@ -279,7 +282,7 @@ mod tests {
             };
             (0..written).for_each(|core| fs::write(temporary(id, core), "").unwrap());
             let (dir, parts) = (folder.0.clone(), vec![part(0), part(1)]);
-            commits.begin(&Plan { id, dir, parts, arriving: SlotSet::default() });
+            commits.begin(&Plan { id, dir, parts, arriving: SlotSet::default(), has_aof: false });
             assert!(!commits.note_written(id) && commits.note_written(id));
             commits.commit(id);
             commits.outcome(id)

@@ -63,6 +63,7 @@ struct Report {
     current: Option<(Holding, PathBuf)>,
     /// It had asked for a save that this one replaces.
     is_requested: bool,
+    has_aof: bool,
 }
 
 /// SAVE: saves the keys, blocking all cores.
@@ -169,8 +170,8 @@ fn plan(core: &mut Core, scope: Scope) -> (Plan, Vec<Report>) {
         let is_requested = end_if_over(core);
         let is_forced = is_requested || is_in_scope(scope, coordinator, core.env.index());
         let current = if is_forced { None } else { current_file(core) };
-        let claim = claim_of(core);
-        Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested })
+        let (claim, has_aof) = (claim_of(core), core.aof.is_in_force());
+        Parcel::new(|| Report { claim: claim.clone(), current: current.clone(), is_requested, has_aof })
     });
     let mut reports: Vec<Report> = reports.into_iter().map(Parcel::open).collect();
     let mut claims: Vec<Claim> = reports.iter().map(|report| report.claim.clone()).collect();
@@ -207,7 +208,8 @@ fn plan_files(env: &Env, commits: &Commits, cluster: &Cluster, reports: &[Report
         parts.iter_mut().for_each(|part| part.holding.commit = stamps.clone());
     }
     let arriving = reports.iter().flat_map(|report| report.claim.arriving.iter()).collect();
-    Plan { id, dir: config.general.dir.clone().into(), parts, arriving }
+    let has_aof = reports.iter().all(|report| report.has_aof);
+    Plan { id, dir: config.general.dir.clone().into(), parts, arriving, has_aof }
 }
 
 /// Begins the snapshot of this core, and returns it with the file to write. `None` if the old file stays.
