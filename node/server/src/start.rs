@@ -315,6 +315,7 @@ fn core_main(
     }
     // The receiver is gone only if the process is ending anyway.
     let _ = report.send(Ok(()));
+    runtime::allocator::cache_blocks(true);
     EventLoop::new(core, ring).run();
     // The kernel frees a ring, and the ports that it waits at, only some time after the process has ended.
     for listener in listeners {

@@ -6,6 +6,10 @@
 //! slab for small entries (`store::slab`) gets its pages from the kernel and has its own counter.
 //!
 //! mimalloc fills its pages in a random order. A run of the simulator must repeat exactly, so it never looks at them.
+//!
+//! `cache` keeps freed blocks for reuse.
+
+mod cache;
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::cell::Cell;
@@ -17,6 +21,8 @@ use base::probe;
 use mimalloc::MiMalloc;
 use mimalloc::sys::mi_unsafe_heap_page_is_under_utilized;
 
+pub use self::cache::{cache_blocks, uncached};
+use crate::allocator::cache::Class;
 use crate::mapped;
 
 thread_local! {
@@ -123,7 +129,7 @@ pub fn purge() {
 fn collect_pages(of_all_threads: bool) {
     store::slab::collect();
     if !probe::is_installed() {
-        mimalloc::collect(of_all_threads);
+        uncached(|| mimalloc::collect(of_all_threads));
     }
 }
 
@@ -142,17 +148,36 @@ pub fn bytes_of<T>(buffer: &Vec<T>) -> isize {
     if *IS_GLOBAL && size > 0 { counted_size(size, align_of::<T>()) } else { 0 }
 }
 
+/// Where a block comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Small(Class),
+    Mimalloc,
+    /// It is a mapping of its own.
+    Mapped,
+}
+
+impl Source {
+    #[inline]
+    fn of(size: usize, align: usize) -> Source {
+        match Class::of(size, align) {
+            Some(class) => Source::Small(class),
+            // No page is smaller than 4 KiB.
+            None if size >= mapped::MIN && align <= 4096 => Source::Mapped,
+            None => Source::Mimalloc,
+        }
+    }
+}
+
 /// The bytes that a block counts for: its size class. A block that has a large alignment or was resized can be somewhat
 /// larger. That is left out, because it depends on the address, and the simulator must repeat a run exactly.
 #[inline]
 fn counted_size(size: usize, align: usize) -> isize {
-    (if is_mapped(size, align) { size } else { mimalloc::good_size(size) }) as isize
-}
-
-/// Whether a block is a mapping of its own, and not mimalloc's. No page is smaller than 4 KiB.
-#[inline]
-fn is_mapped(size: usize, align: usize) -> bool {
-    size >= mapped::MIN && align <= 4096
+    (match Source::of(size, align) {
+        Source::Small(class) => class.layout().size(),
+        Source::Mimalloc => mimalloc::good_size(size),
+        Source::Mapped => size,
+    }) as isize
 }
 
 /// Counts that `block` has grown by `bytes`, unless that has failed.
@@ -164,37 +189,17 @@ fn count(block: *mut u8, bytes: isize) -> *mut u8 {
     block
 }
 
-/// Changes the size of a block that is a mapping before, afterwards, or both.
-///
-/// # Safety
-/// As for [`GlobalAlloc::realloc`].
-#[cold]
-unsafe fn realloc_mapped(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
-    let (size, kept) = (layout.size(), layout.size().min(new_size));
-    // SAFETY: the caller guarantees a live block of this layout and a valid new size. Both blocks have `kept` bytes.
-    unsafe {
-        if is_mapped(kept, layout.align()) {
-            return count(mapped::realloc(block, size, new_size), new_size as isize - size as isize);
-        }
-        let new = Allocator.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
-        if !new.is_null() {
-            new.copy_from_nonoverlapping(block, kept);
-            Allocator.dealloc(block, layout);
-        }
-        new
-    }
-}
-
-// SAFETY: every call is passed on to mimalloc or `mapped`, by its layout. Counting allocates nothing, and a constant
+// SAFETY: every call is passed on to the `Source` of its layout. Counting allocates nothing, and a constant
 // thread-local without a destructor is usable during the whole life of a thread.
 unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
-        let block = match is_mapped(size, align) {
-            true => mapped::alloc(size),
+        let block = match Source::of(size, align) {
+            Source::Small(class) => class.alloc(),
             // SAFETY: the caller guarantees a valid layout.
-            false => unsafe { MiMalloc.alloc(layout) },
+            Source::Mimalloc => unsafe { MiMalloc.alloc(layout) },
+            Source::Mapped => mapped::alloc(size),
         };
         count(block, counted_size(size, align))
     }
@@ -202,10 +207,12 @@ unsafe impl GlobalAlloc for Allocator {
     #[inline]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
-        let block = match is_mapped(size, align) {
-            true => mapped::alloc(size),
+        let block = match Source::of(size, align) {
+            // SAFETY: that layout has a size.
+            Source::Small(class) => unsafe { MiMalloc.alloc_zeroed(class.layout()) },
             // SAFETY: the caller guarantees a valid layout.
-            false => unsafe { MiMalloc.alloc_zeroed(layout) },
+            Source::Mimalloc => unsafe { MiMalloc.alloc_zeroed(layout) },
+            Source::Mapped => mapped::alloc(size),
         };
         count(block, counted_size(size, align))
     }
@@ -216,21 +223,44 @@ unsafe impl GlobalAlloc for Allocator {
         add_held_bytes(-counted_size(size, align));
         // SAFETY: the caller guarantees a live block of this layout.
         unsafe {
-            if is_mapped(size, align) { mapped::free(block, size) } else { MiMalloc.dealloc(block, layout) }
+            match Source::of(size, align) {
+                Source::Small(class) => class.free(block),
+                Source::Mimalloc => MiMalloc.dealloc(block, layout),
+                Source::Mapped => mapped::free(block, size),
+            }
         }
     }
 
     #[inline]
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
         let (size, align) = (layout.size(), layout.align());
-        // SAFETY: the caller guarantees a live block of this layout. If this fails, the old block stays live.
+        let source = Source::of(size, align);
+        // SAFETY: the caller guarantees a live block of this layout and a valid new size. If this fails, the old block stays live.
         unsafe {
-            if is_mapped(size.max(new_size), align) {
-                return realloc_mapped(block, layout, new_size);
-            }
-            let growth = counted_size(new_size, align) - counted_size(size, align);
-            count(MiMalloc.realloc(block, layout, new_size), growth)
+            let resized = match source {
+                _ if source != Source::of(new_size, align) => return move_block(block, layout, new_size),
+                Source::Small(_) => return block,
+                Source::Mimalloc => MiMalloc.realloc(block, layout, new_size),
+                Source::Mapped => mapped::realloc(block, size, new_size),
+            };
+            count(resized, counted_size(new_size, align) - counted_size(size, align))
         }
+    }
+}
+
+/// Changes the size of a block by copying it.
+///
+/// # Safety
+/// As for [`GlobalAlloc::realloc`].
+unsafe fn move_block(block: *mut u8, layout: Layout, new_size: usize) -> *mut u8 {
+    // SAFETY: the caller guarantees a live block of this layout and a valid new size.
+    unsafe {
+        let new = Allocator.alloc(Layout::from_size_align_unchecked(new_size, layout.align()));
+        if !new.is_null() {
+            new.copy_from_nonoverlapping(block, layout.size().min(new_size));
+            Allocator.dealloc(block, layout);
+        }
+        new
     }
 }
 
@@ -256,9 +286,17 @@ mod tests {
 
     #[test]
     fn a_resized_block_counts_like_a_new_one() {
-        for (size, new_size) in
-            [(100, 5000), (5000, 70_000), (8192, 7168), (1 << 20, 3 << 20), (3 << 20, 2 << 20)]
-        {
+        for (size, new_size) in [
+            (9, 16),
+            (100, 200),
+            (1000, 10),
+            (2000, 1000),
+            (100, 5000),
+            (5000, 70_000),
+            (8192, 7168),
+            (1 << 20, 3 << 20),
+            (3 << 20, 2 << 20),
+        ] {
             let [layout, new_layout] = [size, new_size].map(|size| Layout::from_size_align(size, 8).unwrap());
             // SAFETY: the layouts have a size, and each block is freed with its last one.
             unsafe {

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use base::Slot;
 use base::probe::{self, Mark};
-use runtime::{cpus, executor};
+use runtime::{allocator, cpus, executor};
 use store::DefragWalk;
 use store::slab::Mover;
 
@@ -37,15 +37,17 @@ async fn fetch(core: Rc<RefCell<Core>>, slots: Vec<Slot>, node: usize) {
             continue;
         }
         let start = Instant::now();
-        while start.elapsed() < BACKGROUND_SLICE
-            && let Some((db, walk)) = walks.peek_mut()
-        {
-            let core = &mut *core.borrow_mut();
-            let Core { data, .. } = core;
-            if !data.keys_mut().of_mut(*db).is_some_and(|keys| keys.defragment(walk, &mut mover)) {
-                walks.next();
+        allocator::uncached(|| {
+            while start.elapsed() < BACKGROUND_SLICE
+                && let Some((db, walk)) = walks.peek_mut()
+            {
+                let core = &mut *core.borrow_mut();
+                let Core { data, .. } = core;
+                if !data.keys_mut().of_mut(*db).is_some_and(|keys| keys.defragment(walk, &mut mover)) {
+                    walks.next();
+                }
             }
-        }
+        });
         for block in mover.take_large_blocks() {
             executor::run_on_helper(move || cpus::move_memory(block, node)).await;
         }

@@ -138,7 +138,8 @@ async fn in_slices(core: &RefCell<Core>, mut step: impl FnMut(&mut Core) -> bool
                 adjusted = Instant::now();
                 core.defrag.raise_effort(&core.env, &core.shared.memory);
             }
-            let Some(pause) = run_slice(core, due.elapsed(), &mut step) else { return Some(()) };
+            let pause = allocator::uncached(|| run_slice(core, due.elapsed(), &mut step));
+            let Some(pause) = pause else { return Some(()) };
             pause
         };
         due = Instant::now() + pause;
