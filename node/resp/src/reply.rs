@@ -231,7 +231,10 @@ impl Reply {
 
     /// Inserts bytes at `mark`. This invalidates later marks.
     pub fn insert(&mut self, mark: Mark, bytes: &[u8]) {
-        self.bytes.splice(mark.0..mark.0, bytes.iter().copied());
+        let end = self.bytes.len();
+        self.bytes.extend_from_slice(bytes);
+        self.bytes.copy_within(mark.0..end, mark.0 + bytes.len());
+        self.bytes[mark.0..][..bytes.len()].copy_from_slice(bytes);
         self.blobs.range_mut(mark.1..).for_each(|(at, _)| *at += bytes.len());
     }
 
@@ -492,11 +495,7 @@ impl Reply {
     fn insert_header(&mut self, at: Deferred, write: impl FnOnce(&mut Reply)) {
         let mut header = Reply::new(self.proto);
         write(&mut header);
-        let header = header.bytes;
-        self.bytes.splice(at.position..at.position, header.iter().copied());
-        for (position, _) in self.blobs.range_mut(at.blobs..) {
-            *position += header.len();
-        }
+        self.insert((at.position, at.blobs), &header.bytes);
     }
 }
 
