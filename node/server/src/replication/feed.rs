@@ -182,8 +182,12 @@ fn announce_process_change(core: &mut Core, asks: bool) {
         if siblings.extract_if(.., |one| *one == env.index()).count() > 0 {
             queue_own_replicas(stream, env, clients);
         }
-        let is_lent = stream.replicas.connections().any(|replica| replica.traffic.is_some());
-        is_lent.then(|| sender.note_change(is_urgent)).flatten()
+        // The records of this core may wait for other shares, or a sibling may have announced them.
+        let has_news = |replica: &Replica| {
+            replica.traffic.is_some()
+                && (replica.stage != ReplicaState::Online || replica.cursor != stream.offset())
+        };
+        stream.replicas.connections().any(has_news).then(|| sender.note_change(is_urgent)).flatten()
     };
     let wake = |core| mesh.send(core, || Message::Wake);
     let event_fd = replication.publish_journal(propagation.journal_mut(), &shared.journals, wake, announce);

@@ -110,6 +110,8 @@ struct Pace {
     offset: u64,
     /// When the stream was last found to have grown.
     grown_at: Option<Instant>,
+    /// A poll has found it grown since the last wake-up, so the next change is likely to begin a burst too.
+    has_poll_paid: bool,
 }
 
 impl Pace {
@@ -119,10 +121,11 @@ impl Pace {
         let follows_closely =
             has_grown && self.grown_at.replace(now).is_some_and(|before| now < before + POLL / 2);
         match due {
-            NextLook::AfterPoll if has_grown => NextLook::AfterPoll,
-            NextLook::Now if follows_closely => NextLook::AfterPoll,
-            _ => NextLook::WhenWoken,
+            NextLook::AfterPoll if has_grown => self.has_poll_paid = true,
+            NextLook::Now if mem::take(&mut self.has_poll_paid) | follows_closely => {}
+            _ => return NextLook::WhenWoken,
         }
+        NextLook::AfterPoll
     }
 }
 
@@ -364,5 +367,16 @@ mod tests {
         assert_eq!(wakes([1000, 2000, 3000, 4000], false), [true; 4]);
         assert_eq!(wakes([10, 20, 30, 40], false), [true, true, false, false]);
         assert_eq!(wakes([10, 20, 30, 40], true), [true; 4]);
+    }
+
+    #[test]
+    fn after_a_burst_the_thread_polls_from_the_first_change_until_that_is_in_vain() {
+        use NextLook::{AfterPoll, Now, WhenWoken};
+        let (mut pace, start) = (Pace::default(), Instant::now());
+        let mut look = |due, offset, time| pace.next_look(due, offset, start + Duration::from_micros(time));
+        let burst = [look(Now, 1, 0), look(Now, 2, 10), look(AfterPoll, 3, 410), look(AfterPoll, 3, 810)];
+        assert_eq!(burst, [WhenWoken, AfterPoll, AfterPoll, WhenWoken]);
+        let singles = [look(Now, 4, 5000), look(AfterPoll, 4, 5400), look(Now, 5, 9000)];
+        assert_eq!(singles, [AfterPoll, WhenWoken, WhenWoken]);
     }
 }
