@@ -69,6 +69,12 @@ marks! {
     ReplyIsLent,
     /// The pieces of a request answer in one message.
     AnswersAreJoined,
+    /// The core that has run a request sends the reply to the client of a sibling.
+    SiblingSendsReply,
+    /// The socket does not take all of it.
+    SendOfSiblingIsPartial,
+    /// The core of that client needs the socket meanwhile.
+    CoreAwaitsSendOfSibling,
     /// The replication thread takes the connection of a replica from its core.
     ReplicaIsLent,
     /// A core that writes finds a replica of the process above its hard output buffer limit.

@@ -8,6 +8,7 @@ mod buffers;
 mod caching;
 mod client_moves;
 mod databases;
+mod delegated_replies;
 mod health;
 mod import;
 mod introspection;

@@ -6,18 +6,21 @@ use commands::table::SplitReply;
 use resp::{Proto, Reply, ReplyHeader, ReplyReader};
 use smallvec::SmallVec;
 
+use crate::client::reply_queue::to_bytes;
+
 /// A reply that waits for pieces.
 pub struct Assembly {
     steps: Steps,
     /// The protocol version at the time of the request.
     proto: Proto,
     pieces: usize,
+    is_tied: bool,
     /// The replies that have come, in the order of their cores.
     parts: SmallVec<(u16, Reply), 2>,
 }
 
 /// Which cores reply to each command of a transaction.
-#[derive(Default)]
+#[derive(Default, Clone)]
 pub struct Steps {
     is_exec: bool,
     /// For each command: how its replies are merged, and how many of `owners` are its own.
@@ -83,8 +86,29 @@ pub fn merge_split(
 
 impl Assembly {
     /// The reply of a transaction with so many `pieces`.
-    pub fn new(steps: Steps, pieces: usize, proto: Proto) -> Assembly {
-        Assembly { steps, proto, pieces, parts: SmallVec::new() }
+    pub fn new(steps: Steps, pieces: usize, is_tied: bool, proto: Proto) -> Assembly {
+        Assembly { steps, proto, pieces, is_tied, parts: SmallVec::new() }
+    }
+
+    /// Whether all pieces log a share. Then the answer of a sibling has waited for the logs of all.
+    pub(super) fn is_tied(&self) -> bool {
+        self.is_tied
+    }
+
+    /// The number of pieces that have not answered.
+    pub(super) fn missing(&self) -> usize {
+        self.pieces - self.parts.len()
+    }
+
+    /// The bytes of those that have.
+    pub(super) fn len(&self) -> usize {
+        self.parts.iter().map(|(_, part)| part.len()).sum()
+    }
+
+    /// A copy that shares no memory with it.
+    pub(super) fn copied(&self) -> Assembly {
+        let copy = |(core, part): &(u16, Reply)| (*core, Reply::from_encoded(to_bytes(part), part.proto));
+        Assembly { steps: self.steps.clone(), parts: self.parts.iter().map(copy).collect(), ..*self }
     }
 
     /// Adds the answer of a piece. Returns the whole reply after the last one.
@@ -126,7 +150,7 @@ mod tests {
         steps.push(SplitReply::Same, &[2]);
         let answers = [(5, "+OK *2 $1 a $-1 :1 "), (2, "*1 $1 b :2 -ERR ")];
         assert_eq!(
-            whole(Assembly::new(steps, 2, Proto::Resp2), &answers),
+            whole(Assembly::new(steps, 2, false, Proto::Resp2), &answers),
             "*4 +OK *3 $1 a $1 b $-1 :3 -ERR "
         );
     }

@@ -75,6 +75,8 @@ pub struct Client {
     pub(super) yielded: bool,
     /// It is in the flush queue of [`Clients`](crate::client::Clients).
     pub(super) queued: bool,
+    /// A sibling may write to its socket; see `delegations`.
+    pub(super) is_delegated: bool,
     /// The peer is a node that sends slots.
     is_importing: bool,
     /// The number of the save of `nodes.conf` that its replies wait for.
@@ -124,6 +126,7 @@ impl Client {
             wait: Wait::Nothing,
             yielded: false,
             queued: false,
+            is_delegated: false,
             is_importing: false,
             awaited_save: 0,
             pushed: Pushed::default(),
@@ -246,7 +249,7 @@ impl Client {
 
     /// Whether all its requests were answered and all replies sent.
     pub fn is_answered(&self) -> bool {
-        self.unsent() == 0 && self.reply_queue.is_none()
+        self.unsent() == 0 && self.reply_queue.is_none() && !self.is_delegated
     }
 
     /// Whether a request has begun to run, and its reply is not on its way yet.

@@ -6,7 +6,7 @@
 //! - `endpoint`, `options`, `activity`, `wait`, `transaction`, `last_write`: the parts of its state.
 //! - `input`: received bytes of incomplete or waiting requests.
 //! - `reply_queue`, `replies`, `gather`, `assembly`, `pending_report`: replies that other cores have yet to send.
-//! - `output`: replies on their way to the socket.
+//! - `output`: replies on their way to the socket. `delegations`: those that a sibling sends.
 //!
 //! All of them are in [`Clients`]:
 //!
@@ -29,6 +29,7 @@ pub mod assembly;
 mod buffers;
 pub mod call;
 pub mod connection;
+pub mod delegations;
 mod endpoint;
 pub mod exec_context;
 pub mod gather;

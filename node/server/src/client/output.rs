@@ -90,17 +90,28 @@ impl HeldOutput {
 }
 
 impl Client {
-    /// Moves the replies written so far to `held`, unless they may leave now.
+    /// What the replies that this core has written for it must wait for. What `is_settled` need not wait for the logs of siblings.
     #[inline]
-    pub(super) fn hold_replies(&mut self, held: &mut HeldReplies) {
+    fn needed_marks(&self, held: &HeldReplies, is_settled: bool) -> Marks {
         // The replication stream and relayed bytes acknowledge nothing of this process, so they need not wait for it.
         let needed =
             if self.is_replica() || self.partner().is_some() { Marks::default() } else { held.required() };
-        let (needed, recipient) =
-            (needed.raised(Source::NodesConf, self.awaited_save()), Recipient::Client(self.index()));
+        let needed = needed.raised(Source::NodesConf, self.awaited_save());
         let needed = if self.has_used_keys() { needed } else { needed.without(Source::Replicas) };
+        if is_settled { needed.without_siblings() } else { needed }
+    }
+
+    /// Whether these may not leave yet.
+    #[inline]
+    pub(super) fn must_hold(&self, held: &HeldReplies, is_settled: bool) -> bool {
+        held.must_hold(Recipient::Client(self.index()), self.needed_marks(held, is_settled))
+    }
+
+    /// Moves the replies written so far to `held`, unless they may leave now.
+    #[inline]
+    pub(super) fn hold_replies(&mut self, held: &mut HeldReplies) {
         let is_settled = std::mem::take(&mut self.settled_len) == self.ready().len();
-        let needed = if is_settled { needed.without_siblings() } else { needed };
+        let (needed, recipient) = (self.needed_marks(held, is_settled), Recipient::Client(self.index()));
         if held.must_hold(recipient, needed) && !self.ready().is_empty() && !self.is_closed() {
             self.held.get_or_insert_default().waiting += self.ready().len();
             held.hold(recipient, needed, self.ready_mut());
@@ -141,7 +152,7 @@ impl Client {
     /// Whether there is something to send: replies, or data of the TLS session itself.
     #[inline]
     pub fn has_to_send(&self) -> bool {
-        !self.ready().is_empty()
+        !self.ready().is_empty() && !self.is_delegated
             || self.has_released_replies()
             || self.endpoint.secure.as_ref().is_some_and(|secure| secure.wants_send())
     }

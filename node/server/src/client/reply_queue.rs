@@ -150,6 +150,17 @@ impl ReplyQueue {
         self.entries.is_empty()
     }
 
+    /// If one reply of other cores is all that is left behind `ready`: its position, and its pieces if it has any. `own` is the
+    /// client's buffer.
+    pub(super) fn only_entry(&self, own: &Reply) -> Option<(u32, Option<&Assembly>)> {
+        let is_alone = self.entries.len() == 1 && self.muted.is_empty() && own.is_empty();
+        match self.entries.front().filter(|_| is_alone)? {
+            ReplyEntry::Pending => Some((self.first_seq, None)),
+            ReplyEntry::Pieces(assembly) => Some((self.first_seq, Some(assembly))),
+            _ => None,
+        }
+    }
+
     /// The end of the part of the client's buffer that has entries.
     #[inline]
     pub fn recorded_end(&self) -> Mark {

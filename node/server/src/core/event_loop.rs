@@ -107,6 +107,7 @@ impl EventLoop {
         core.notice_stall();
         beat(core, Duration::ZERO);
         core.scheduler.begin_iteration(start, &core.env, commands);
+        ingress::note_sent_replies(core);
         core.clients.resume_yielded();
         core.end_pause();
         permissions::update_users(core);

@@ -80,6 +80,7 @@ impl Core {
             || self.replication.must_serve_replicas(self.pause.is_on())
             || self.propagation.journal().has_news()
             || self.ingress.has_work()
+            || self.shared.delegations[usize::from(self.env.index())].has_sent()
             || self.ingress.deferred().next().is_some()
             || self.coordinator.has_turn()
             || self.cluster.has_effects()

@@ -136,7 +136,7 @@ pub enum Message {
     /// It is the receiver's turn at the coordinator lock.
     Turn,
     /// Only keeps the receiver from sleeping. Shares that its replies wait for are now in the AOFs or in the replication stream of
-    /// the process, or the parts of one of its searches have reported.
+    /// the process, the parts of one of its searches have reported, or a reply that it has delegated was sent.
     Wake,
     /// HOTKEYS START for the whole process. The sender has already reserved the receiver for it.
     StartHotkeys(Box<TrackingOptions>),

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use config::Config;
 use scripting::Catalog;
 
+use crate::client::delegations::Delegations;
 use crate::cluster_node::trunks::Mail;
 use crate::coordinator::Turns;
 use crate::definitions::indexes::SharedIndexes;
@@ -26,6 +27,8 @@ use crate::storage::rdb::gather::Offers;
 pub struct Shared {
     /// What the cores have written for the replicas of the process, while it waits for a sibling.
     pub journals: Journals,
+    /// The replies that each core has left to its siblings.
+    pub delegations: Box<[Delegations]>,
     /// The keys that MIGRATE may be taking to a sibling.
     pub transit: Transit,
     /// The turns of the cores at the coordinator lock.
@@ -64,6 +67,7 @@ impl Shared {
     pub fn new(config: &Config, cores: usize) -> Shared {
         Shared {
             journals: Journals::new(cores),
+            delegations: (0..cores).map(|_| Delegations::default()).collect(),
             transit: Transit::default(),
             turns: Turns::new(cores),
             bus_mail: Arc::new(Mail::new(cores)),

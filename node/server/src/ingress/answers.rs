@@ -154,6 +154,19 @@ pub fn end_wait(core: &mut Core, session: SessionId, reply: &Reply) {
     answer(core, frame::ending_wait(session), 0, reply);
 }
 
+/// Completes the replies that siblings have sent to the clients of this core.
+#[inline]
+pub fn note_sent_replies(Core { env, shared, clients, telemetry, ingress, .. }: &mut Core) {
+    let delegations = &shared.delegations[usize::from(env.index())];
+    while delegations.has_sent()
+        && let Some((session, reply_seq, len)) = delegations.take_sent(clients)
+    {
+        telemetry.count_write(len as u64, false);
+        ingress.backlogs.note_progress(session, Some(reply_seq));
+        clients.take(session).into_iter().for_each(|client| put_back(clients, client));
+    }
+}
+
 /// Takes replies and invalidations sent by a sibling.
 pub fn take_replies(core: &mut Core, mut frames: &[u8]) {
     while !frames.is_empty() {

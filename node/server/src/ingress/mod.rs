@@ -37,7 +37,7 @@ mod watch;
 
 use std::collections::BTreeMap;
 
-pub use answers::{answer, end_wait, take_replies};
+pub use answers::{answer, end_wait, note_sent_replies, take_replies};
 use bytes::Bytes;
 pub use cross_core::{
     admit_across_cores, check_script_write, cores_of_command, finish_cross_core, has_copies, open_request,

@@ -471,6 +471,18 @@ impl<M: Payload> Mesh<M> {
         }
     }
 
+    /// The same for the siblings that would wake up only for these frames, and have handled all earlier messages of this core.
+    #[inline]
+    pub fn for_each_sleeper(&mut self, mut each: impl FnMut(u16, &mut Vec<u8>)) {
+        // A client that has a reply must find on every core what its request has caused.
+        self.send_early();
+        for core in cores_in(self.addressed, self.cores()) {
+            if let Some(peer) = self.peers[core].as_mut().filter(|peer| peer.sleeps_until_replies()) {
+                each(core as u16, &mut peer.replies);
+            }
+        }
+    }
+
     /// Sends what was collected, and calls `wake` with the ring of each receiver that sleeps.
     pub fn flush(&mut self, mut wake: impl FnMut(RawFd)) {
         for core in cores_in(std::mem::take(&mut self.addressed), self.cores()) {

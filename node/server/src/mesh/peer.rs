@@ -109,6 +109,12 @@ impl<M: Payload> PeerQueue<M> {
         })
     }
 
+    /// Whether it gets nothing but replies, and sleeps. It has handled a message if it has taken that before it fell asleep.
+    pub(super) fn sleeps_until_replies(&self) -> bool {
+        let has_only_replies = !self.replies.is_empty() && !self.must_wake && self.backlog.is_empty();
+        has_only_replies && self.sender.is_empty() && self.waker.is_waiting()
+    }
+
     pub(super) fn has_outgoing(&self) -> bool {
         self.must_wake || !(self.backlog.is_empty() && self.requests.is_empty() && self.replies.is_empty())
     }

@@ -47,10 +47,16 @@ impl CoreWaker {
         self.lazy_mail.fetch_or(sender, Ordering::SeqCst);
     }
 
+    /// Whether the core sleeps, and nobody is about to wake it up.
+    #[inline]
+    pub fn is_waiting(&self) -> bool {
+        self.waiting.load(Ordering::SeqCst)
+    }
+
     /// The ring of the core if the caller must wake it up. Of several senders, only one gets it.
     #[inline]
     pub fn claim_wake_up(&self) -> Option<RawFd> {
-        let must_wake = self.waiting.load(Ordering::SeqCst) && self.waiting.swap(false, Ordering::AcqRel);
+        let must_wake = self.is_waiting() && self.waiting.swap(false, Ordering::AcqRel);
         must_wake.then(|| self.ring_fd.load(Ordering::Acquire))
     }
 

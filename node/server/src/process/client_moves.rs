@@ -31,9 +31,15 @@ impl ClientMoves {
         }
     }
 
+    /// Whether `core` has the time to work on further sockets.
+    #[inline]
+    pub fn has_room(&self, core: u16) -> bool {
+        self.has_room[usize::from(core)].load(Relaxed)
+    }
+
     /// Whether a connection could move to `core` now.
     pub fn may_move_to(&self, core: u16, now_ms: u64) -> bool {
-        self.has_room[usize::from(core)].load(Relaxed) && self.census_until_ms.load(SeqCst) <= now_ms
+        self.has_room(core) && self.census_until_ms.load(SeqCst) <= now_ms
     }
 
     pub fn set_room(&self, core: u16, has_room: bool) {

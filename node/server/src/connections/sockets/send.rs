@@ -11,9 +11,11 @@ use crate::client::connection::{Client, Closing};
 use crate::client::held_replies::Source;
 use crate::connections::limits::{check_output, count_client};
 use crate::connections::sockets::put_back;
+use crate::coordinator::Cores;
 use crate::core::Core;
 use crate::core::message::Message;
 use crate::mesh::frame;
+use crate::process::env::Env;
 use crate::process::session::SessionId;
 use crate::replication;
 
@@ -127,13 +129,20 @@ impl Flusher {
             replication::serve_replica(core, ring, index);
         }
         let now_ms = core.env.steady_ms();
-        let Core { blocked, clients, held_replies, scheduler, .. } = core;
+        let Core { env, shared, blocked, clients, held_replies, scheduler, .. } = core;
+        let delegations = &shared.delegations[usize::from(env.index())];
         let Some(client) = clients.get_mut(index) else { return };
+        if !delegations.withdraw(client) {
+            return;
+        }
         if client.expects_more_replies() {
+            let is_before_exec = client.ready().as_plain().is_some_and(opens_transaction);
             if client.has_to_send() {
-                let is_before_exec = client.ready().as_plain().is_some_and(opens_transaction);
                 if is_before_exec { &mut self.before_exec } else { &mut self.delayed }
                     .push_back((index, start));
+            }
+            if (is_before_exec || !client.has_to_send()) && has_room(env) {
+                delegations.add(clients, index, held_replies);
             }
             return;
         }
@@ -181,8 +190,26 @@ fn release_held_replies(core: &mut Core) {
 /// Sends the messages of this iteration to the siblings, with the replies that need not wait.
 #[inline]
 fn flush_mesh(core: &mut Core, ring: &mut ClientRing) {
-    core.held_replies.hold_for_siblings(&mut core.mesh);
-    core.mesh.flush(|sleeper| ring.wake(sleeper));
+    let Core { env, shared, mesh, held_replies, .. } = core;
+    held_replies.hold_for_siblings(mesh);
+    if has_room(env) {
+        let mut awaiting = Cores::new();
+        mesh.for_each_sleeper(|sibling, frames| {
+            let mut rest = &frames[..];
+            while let Some(must_wake) = shared.delegations[usize::from(sibling)].send(sibling, &mut rest) {
+                awaiting.extend(must_wake.then_some(sibling));
+            }
+            frames.drain(..frames.len() - rest.len());
+        });
+        awaiting.into_iter().for_each(|sibling| mesh.send(sibling, || Message::Wake));
+    }
+    mesh.flush(|sleeper| ring.wake(sleeper));
+}
+
+/// A busy core takes no work from the sockets of its siblings, and needs no help with its own, because it hardly sleeps.
+#[inline]
+fn has_room(env: &Env) -> bool {
+    env.process().client_moves().has_room(env.index())
 }
 
 /// Closes the clients whose replies may tell of something that the replicas will not confirm. Those of the

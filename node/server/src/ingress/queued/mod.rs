@@ -167,6 +167,7 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
     // The answers to a pipeline travel in batches anyway, and invalidations must keep their places among them.
     all.joins_answers = !client.is_pipelining() && core.tracking.of(client.index()).is_none();
     prepare_logs(core, all)?;
+    let is_tied = all.pieces.iter().all(|piece| piece.needs == Admits::Writes);
     core.mesh.queue_pieces(all, || {
         // Whoever has subscribed and then found a key missing must get the message of the transaction that writes it.
         if channels.iter().any(|(name, cores)| core.shared.subscribers(name).any(|one| !cores.contains(&one)))
@@ -175,7 +176,9 @@ fn queue(core: &mut Core, client: &mut Client, plan: &mut Plan) -> Result<(), Re
         }
         let entry = match is_whole {
             true => ReplyEntry::Pending,
-            false => ReplyEntry::Pieces(Box::new(Assembly::new(std::mem::take(steps), count, proto))),
+            false => {
+                ReplyEntry::Pieces(Box::new(Assembly::new(std::mem::take(steps), count, is_tied, proto)))
+            }
         };
         let reply_seq = core.clients.reserve_reply(client, entry);
         client.set_ahead(Ahead::Ordered);
