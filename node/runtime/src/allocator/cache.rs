@@ -1,13 +1,15 @@
 //! Keeps the small blocks that a core has just freed, and hands them out again first.
 //!
-//! mimalloc goes through a whole page before it reuses a block, so nearly each short-lived one would miss the CPU cache. A
-//! block that came in a message also stays here, instead of going back to the heap of its sender.
+//! mimalloc goes through a whole page before it reuses a block, so nearly each short-lived one would miss the CPU cache.
+//!
+//! A block of another thread is not kept. It could become a part of a key, and stay on another NUMA node for good.
 
-use std::alloc::{GlobalAlloc, Layout};
+use std::alloc::{GlobalAlloc, Layout, handle_alloc_error};
 use std::cell::Cell;
-use std::ptr;
+use std::ptr::{self, NonNull};
 
 use mimalloc::MiMalloc;
+use mimalloc::sys::mi_thread_id_of;
 
 /// The size classes of mimalloc up to 1 KiB, in words.
 const WORDS: [u8; 21] = [1, 2, 4, 6, 8, 10, 12, 14, 16, 20, 24, 28, 32, 40, 48, 56, 64, 80, 96, 112, 128];
@@ -39,8 +41,9 @@ struct List {
 
 thread_local! {
     static LISTS: [List; WORDS.len()] =
-        const { [const { List { first: Cell::new(ptr::null_mut()), room: Cell::new(0) } }; _] };
-    static IS_ON: Cell<bool> = const { Cell::new(false) };
+        const { [const { List { first: Cell::new(ptr::null_mut()), room: Cell::new(KEPT_BYTES) } }; _] };
+    /// The ID that mimalloc has for this thread, while that keeps blocks.
+    static KEEPER: Cell<Option<usize>> = const { Cell::new(None) };
 }
 
 impl Class {
@@ -83,7 +86,8 @@ impl Class {
             let List { first, room } = &lists[usize::from(self.0)];
             // SAFETY: by the caller's guarantee, the block has this layout, which has room for an address.
             unsafe {
-                let Some(left) = room.get().checked_sub(self.layout().size()) else {
+                let is_own = |_: &usize| KEEPER.get() == Some(mi_thread_id_of(block.cast()));
+                let Some(left) = room.get().checked_sub(self.layout().size()).filter(is_own) else {
                     return MiMalloc.dealloc(block, self.layout());
                 };
                 block.cast::<*mut u8>().write(first.replace(block));
@@ -102,8 +106,20 @@ pub fn cache_blocks(is_on: bool) -> bool {
             unsafe { MiMalloc.dealloc(block, class.layout()) }
         }
     }
-    LISTS.with(|lists| lists.iter().for_each(|list| list.room.set(if is_on { KEPT_BYTES } else { 0 })));
-    IS_ON.replace(is_on)
+    KEEPER.replace(is_on.then(own_id)).is_some()
+}
+
+/// mimalloc tells only the thread of a block. A small one that it has just handed out is in a page of the caller.
+fn own_id() -> usize {
+    let layout = Class(0).layout();
+    // SAFETY: the layout has a size, and the block is live in between.
+    unsafe {
+        let block =
+            NonNull::new(MiMalloc.alloc(layout)).unwrap_or_else(|| handle_alloc_error(layout)).as_ptr();
+        let id = mi_thread_id_of(block.cast());
+        MiMalloc.dealloc(block, layout);
+        id
+    }
 }
 
 /// Runs `work`, which moves blocks out of their pages. Each would otherwise get the place that the one before it has left.
@@ -115,6 +131,8 @@ pub fn uncached<T>(work: impl FnOnce() -> T) -> T {
 
 #[cfg(test)]
 mod tests {
+    use std::cmp::Reverse;
+
     use super::*;
 
     /// How many of so many freed blocks of `size` bytes the thread keeps.
@@ -125,7 +143,7 @@ mod tests {
         let blocks = Vec::from_iter((0..count).map(|_| class.alloc()));
         free(blocks.clone());
         let again = Vec::from_iter(std::iter::from_fn(|| class.take()));
-        assert!(again.iter().rev().eq(&blocks[..again.len()]), "the last comes first");
+        assert!(again.is_sorted_by_key(|block| Reverse(blocks.iter().position(|one| one == block))));
         let kept = again.len();
         free(again);
         kept
@@ -141,11 +159,24 @@ mod tests {
 
     #[test]
     fn only_a_core_keeps_blocks_and_only_a_few() {
-        assert_eq!(kept(100, 1000), 0);
+        assert_eq!(kept(100, 5), 0);
         cache_blocks(true);
-        assert_eq!([kept(100, 5), kept(100, 1000), kept(1024, 1000)], [5, 4096 / 112, 4]);
+        assert_eq!([kept(100, 5), kept(100, 50), kept(1024, 6)], [5, 4096 / 112, 4]);
         assert_eq!(uncached(|| kept(100, 5)), 0);
         assert_eq!(kept(100, 5), 5);
         cache_blocks(false);
+    }
+
+    #[test]
+    fn a_block_of_another_thread_is_not_kept() {
+        let class = Class::of(100, 8).unwrap();
+        let block = class.alloc().expose_provenance();
+        let is_kept = std::thread::spawn(move || {
+            cache_blocks(true);
+            // SAFETY: it is of this class, and is freed once.
+            unsafe { class.free(ptr::with_exposed_provenance_mut(block)) };
+            class.take().is_some()
+        });
+        assert!(!is_kept.join().unwrap());
     }
 }
