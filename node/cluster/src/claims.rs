@@ -83,7 +83,10 @@ impl Cluster {
         // matters only where its keys are. Other nodes would never learn the slots of a shard's second master.
         let row = &self.nodes[claimer];
         let is_shard_known = row.is_ringmaster || self.same_shard(claimer, self.me);
-        let is_replaced = !self.slots.not_claimed.is_empty() && is_shard_known && self.has_successor(row);
+        // A new epoch of this node does not outdate the claim that it has been waiting for.
+        let is_awaited = self.slots.outranked.is_some_and(|(id, _)| id == row.id);
+        let is_replaced =
+            !self.slots.not_claimed.is_empty() && is_shard_known && !is_awaited && self.has_successor(row);
         // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
         let master = &self.nodes[my_master];
         let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;

@@ -375,9 +375,16 @@ impl Cluster {
 
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
-        let due_since = self.slots.reclaim_due_since.take().unwrap_or(now);
+        // Two masters of a shard can have the same doubts, and both would accept writes. So the later one goes first. The packet
+        // that ends its doubts has its claim. One that has become the later by a new epoch waits until the other must know that.
+        let rank = |node: &Node| (node.config_epoch, node.id);
+        let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
+        let rival = mates.filter(|node| node.has_doubts).map(rank).max();
+        let later = rival.filter(|rival| *rival > rank(self.myself())).map(|(_, id)| (id, now));
         let slots = self.slots_left_in_doubt();
-        if slots.is_empty() || !self.may_resume(0) {
+        self.slots.outranked = later.or(self.slots.outranked).filter(|_| !slots.is_empty());
+        let since = rival.and(self.slots.outranked).map_or(0, |(_, at)| at);
+        if slots.is_empty() || !self.may_resume(since) {
             return;
         }
         // A second master of the shard or its successor has the keys of what it has granted, and gets the time to claim them.
@@ -385,14 +392,6 @@ impl Cluster {
         let is_last_resort = owners.any(|owner| owner.is_master() && !owner.is_failed())
             || slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
         if is_last_resort && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout) {
-            return;
-        }
-        // Two masters of a shard can have the same doubts, and the same packet ends their wait. They take turns, or both
-        // would accept writes.
-        let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
-        let turn = mates.filter(|node| node.has_doubts && node.id < self.my_id()).count() as u64;
-        if now < due_since + turn * self.config.manual_failover_timeout / 4 {
-            self.slots.reclaim_due_since = Some(due_since);
             return;
         }
         for &slot in &slots {

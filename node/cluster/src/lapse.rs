@@ -25,7 +25,7 @@ impl Cluster {
             && self.slots.replaced_at.is_none()
             && self.slots_left_in_doubt().is_empty()
         {
-            (self.slots.in_contact_since, self.slots.reclaim_due_since) = (None, None);
+            (self.slots.in_contact_since, self.slots.outranked) = (None, None);
             return;
         }
         self.watch_contact(now);

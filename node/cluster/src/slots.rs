@@ -59,8 +59,8 @@ pub(crate) struct Slots {
     pub(crate) in_contact_since: Option<u64>,
     /// From then until the oldest time at which a node was last heard, as of this tick.
     pub(crate) contact: Option<Range<u64>>,
-    /// Since when this master has been waiting only for its turn to reclaim the slots in doubt.
-    pub(crate) reclaim_due_since: Option<u64>,
+    /// The master of this shard that this one last had to let reclaim slots first, and when.
+    pub(crate) outranked: Option<(NodeId, u64)>,
     /// Slots this node imports that their sources stopped claiming, with the time it learned that.
     pub(crate) abandoned_imports: BTreeMap<Slot, u64>,
     /// Slots that this node or its master imported and that some nodes may not know about yet.
@@ -98,7 +98,7 @@ impl Slots {
             given_up: SlotSet::default(),
             in_contact_since: None,
             contact: None,
-            reclaim_due_since: None,
+            outranked: None,
             offers: BTreeMap::new(),
             replaced_at: None,
             has_dropped_shard_keys: false,

@@ -1,5 +1,6 @@
 //! An asynchronous failover can leave a shard with two masters. Here these are node 0 and a later one.
 
+use base::Slot;
 use cluster::{Cluster, MoveNote, Random, SlotSet, wire};
 
 use crate::kit::{Net, config};
@@ -91,34 +92,59 @@ fn late_news_of_a_successor_does_not_outlast_the_next_promotion() {
     assert!(net.nodes[0].myself().is_master() && net.nodes[0].is_ok());
 }
 
-/// Two successors of a source can have the same slot in doubt. The writes of one would be lost if both reclaimed it.
+/// A cluster in which the masters 0 and 3 of one shard have just started with the same slot in doubt.
+fn with_shared_doubt() -> (Net, Slot) {
+    let net = join_shards(&Net::cluster(4, 0), 3);
+    let [slot] = first_slot(&net, 0);
+    let restart = |(i, node): (usize, &Cluster)| {
+        let text = node.nodes_conf().replace(" 0-", " 1-");
+        let doubt = if [0, 3].contains(&i) { " slotsInDoubt 0-0" } else { "" };
+        Cluster::load(&format!("{}{doubt}\n", text.trim_end()), config(i), Random::from_number(1), net.now)
+            .unwrap()
+    };
+    let net = Net::of(net.nodes.iter().enumerate().map(restart).collect(), net.now);
+    assert!([0, 3].iter().all(|i| net.nodes[*i].slots_in_doubt() == [slot]));
+    (net, slot)
+}
+
+/// The writes of one would be lost if both reclaimed the slot.
+#[track_caller]
+fn assert_that_one_reclaims(mut net: Net, slot: Slot) {
+    net.advance(30_000);
+    let reclaimers = Vec::from_iter([0, 3].into_iter().filter(|i| net.logged(*i, "Reclaimed")));
+    assert!(matches!(reclaimers[..], [one] if is_served_by(&net, slot, one)), "{reclaimers:?}");
+}
+
+/// Two successors of a source can have the same slot in doubt.
 #[test]
 fn two_that_hear_all_nodes_from_the_same_time_do_not_both_reclaim_a_slot() {
     for silence in [0, 1900] {
-        let net = join_shards(&Net::cluster(4, 0), 3);
-        let [slot] = first_slot(&net, 0);
-        let restart = |(i, node): (usize, &Cluster)| {
-            let text = node.nodes_conf().replace(" 0-", " 1-");
-            let doubt = if [0, 3].contains(&i) { " slotsInDoubt 0-0" } else { "" };
-            Cluster::load(
-                &format!("{}{doubt}\n", text.trim_end()),
-                config(i),
-                Random::from_number(1),
-                net.now,
-            )
-            .unwrap()
-        };
-        let mut net = Net::of(net.nodes.iter().enumerate().map(restart).collect(), net.now);
-        assert!([0, 3].iter().all(|i| net.nodes[*i].slots_in_doubt() == [slot]));
+        let (mut net, slot) = with_shared_doubt();
         // A node that is silent for a while ends the wait of both with its next packet.
         net.advance(4500);
         net.silent.insert(1);
         net.advance(silence);
         net.silent.clear();
         net.reset_links(1);
-        net.advance(30_000);
-        let reclaimers = Vec::from_iter([0, 3].into_iter().filter(|i| net.logged(*i, "Reclaimed")));
-        assert!(matches!(reclaimers[..], [one] if is_served_by(&net, slot, one)), "{reclaimers:?}");
+        assert_that_one_reclaims(net, slot);
+    }
+}
+
+#[test]
+fn a_claim_or_an_epoch_that_the_other_hears_late_does_not_make_both_reclaim_a_slot() {
+    for (start, (late, bumps)) in
+        (4500..6000).step_by(50).flat_map(|start| [(0, false), (0, true), (3, false)].map(|way| (start, way)))
+    {
+        let (mut net, slot) = with_shared_doubt();
+        net.advance(start);
+        net.mute.insert(late);
+        if bumps {
+            net.command(late, "bumpepoch").unwrap();
+        }
+        net.advance(1500);
+        net.mute.clear();
+        net.reset_links(late);
+        assert_that_one_reclaims(net, slot);
     }
 }
 
