@@ -140,6 +140,17 @@ impl Delegations {
     /// On a sibling: takes the first reply off `frames`, which are for `core`, and sends it. `None` unless that reply is
     /// delegated and complete. Otherwise, whether `core` must wake up.
     pub fn send(&self, core: u16, frames: &mut &[u8]) -> Option<bool> {
+        let (session, socket, output) = self.begin_send(core, frames)?;
+        probe::mark(Mark::SiblingSendsReply);
+        // SAFETY: the core of the client keeps the socket open until `end_send`.
+        let socket = unsafe { BorrowedFd::borrow_raw(socket) };
+        // After an error, that core tries again and handles it.
+        let sent = SockRef::from(&socket).send_with_flags(&output, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL);
+        Some(self.end_send(session, output, sent.unwrap_or(0)))
+    }
+
+    /// Takes the delegation for the first reply in `frames`. Returns its client, its socket and all that is due there.
+    fn begin_send(&self, core: u16, frames: &mut &[u8]) -> Option<(SessionId, RawFd, Vec<u8>)> {
         let mut rest = Some(*frames).filter(|rest| (1..=BYTES_MAX).contains(&rest.len()))?;
         let (index, generation, Answer::Reply(reply_seq, first)) = frame::read_reply(&mut rest) else {
             return None;
@@ -161,7 +172,6 @@ impl Delegations {
         let (socket, mut output, assembly) = (open.socket, mem::take(&mut open.output), open.assembly.take());
         drop(all);
         *frames = rest;
-        probe::mark(Mark::SiblingSendsReply);
         uncounted(|| match assembly {
             None => output.extend_from_slice(first),
             Some(mut assembly) => {
@@ -169,11 +179,11 @@ impl Delegations {
                 parts.iter().find_map(add).expect("no piece is missing").copy_to(&mut output);
             }
         });
-        // SAFETY: the core of the client keeps the socket open until the state is `Sent`.
-        let socket = unsafe { BorrowedFd::borrow_raw(socket) };
-        // After an error, that core tries again and handles it.
-        let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-        let len = SockRef::from(&socket).send_with_flags(&output, flags).unwrap_or(0);
+        Some((session, socket, output))
+    }
+
+    /// Notes that `len` bytes of `output` were sent. Returns whether the core of the client must wake up.
+    fn end_send(&self, session: SessionId, mut output: Vec<u8>, len: usize) -> bool {
         output.drain(..len);
         if !output.is_empty() {
             probe::mark(Mark::SendOfSiblingIsPartial);
@@ -183,7 +193,7 @@ impl Delegations {
         let must_wake = all[at].state == State::Sending { is_awaited: true } || !output.is_empty();
         (all[at].state, all[at].output) = (State::Sent(len), output);
         self.has_sent.store(true, SeqCst);
-        Some(must_wake)
+        must_wake
     }
 }
 
@@ -281,6 +291,18 @@ mod tests {
             assert_eq!(pair.received(), expected);
             assert_eq!(pair.client().totals().1 - before, expected.replace(' ', "\r\n").len() as u64 + 2);
         }
+    }
+
+    #[test]
+    fn a_core_that_needs_the_socket_during_the_send_is_woken_after_it() {
+        let mut pair = Pair::new();
+        let (frames, shared) = (pair.request("INCR a"), pair.home.shared.clone());
+        let (session, _, output) = shared.delegations[0].begin_send(0, &mut &frames[..]).unwrap();
+        pair.client().shut();
+        assert!(!pair.withdraw() && !shared.delegations[0].has_sent());
+        assert!(shared.delegations[0].end_send(session, output, b":1\r\n".len()));
+        note_sent_replies(&mut pair.home);
+        assert!(pair.withdraw());
     }
 
     #[test]
