@@ -213,6 +213,10 @@ impl Operation {
             Operation::Add { side } if sent.at.tick % 8 == 1 => {
                 format!("FCALL single_{name} 1 {} {arguments}", record.keys[side])
             }
+            // The core that only reads has no log to wait for.
+            Operation::Add { side } if has_all_keys && sent.at.tick % 8 == 2 => {
+                return transaction(vec![format!("EXISTS {}", record.keys[1 - side]).into(), add(side)]);
+            }
             Operation::Transaction if is_variant => return transaction(vec![add(0), add_by_script(1)]),
             // The second key goes to the core of the first, and back.
             Operation::Transaction if has_all_keys && sent.at.tick % 8 == 1 => {
@@ -459,7 +463,7 @@ impl Pending {
             (_, Value::Array(items)) if items.iter().any(|item| item.error().is_some()) => {
                 return Some(Outcome::Unknown);
             }
-            (Operation::Advance { .. }, Value::Array(items)) => {
+            (Operation::Add { .. } | Operation::Advance { .. }, Value::Array(items)) => {
                 return self.accept(world, node, items.last()?);
             }
             (Operation::Watched(_) | Operation::Pop { .. } | Operation::Advance { .. }, Value::Null) => {
