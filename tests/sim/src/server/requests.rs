@@ -108,6 +108,19 @@ fn eval(script: &str, arguments: &str) -> Command {
     arguments.split(' ').fold(Command::from("EVAL").with(script), Command::with)
 }
 
+/// The blocking pop of one key of a record. Keys that never exist make it wait on further cores.
+fn popping(record: &Record, side: usize, time: Duration, sent: Sent, has_all_keys: bool) -> String {
+    let (tick, mut keys) = (sent.at.tick as usize, vec![record.keys[side].clone()]);
+    keys.extend((0..tick % 3).filter(|_| has_all_keys).map(|n| format!("none:{}", tick + n)));
+    // It must allow for the pushes that are queued for the slot of the other key.
+    if keys.len() == 3 {
+        keys[2] = format!("{}:none", record.keys[1 - side]);
+    }
+    let turns = tick / 3 % keys.len();
+    keys.rotate_left(turns);
+    format!("BLPOP {} {:.3}", keys.join(" "), time.as_secs_f64())
+}
+
 /// The command that reads one key of a record, or all keys of ballast.
 pub fn reading(record: &Record, side: usize) -> String {
     let key = &record.keys[side];
@@ -274,18 +287,7 @@ impl Operation {
             Operation::Replace => format!("MSET {a} {element}, {b} {element},"),
             Operation::Delete => format!("DEL {a} {b}"),
             Operation::Pop { side, blocks: None } => format!("LPOP {}", record.keys[side]),
-            Operation::Pop { side, blocks: Some(time) } => {
-                // Keys that never exist make it wait on further cores.
-                let (tick, mut keys) = (sent.at.tick as usize, vec![record.keys[side].clone()]);
-                keys.extend((0..tick % 3).filter(|_| has_all_keys).map(|n| format!("none:{}", tick + n)));
-                // It must allow for the pushes that are queued for the slot of the other key.
-                if keys.len() == 3 {
-                    keys[2] = format!("{}:none", record.keys[1 - side]);
-                }
-                let turns = tick / 3 % keys.len();
-                keys.rotate_left(turns);
-                format!("BLPOP {} {:.3}", keys.join(" "), time.as_secs_f64())
-            }
+            Operation::Pop { side, blocks: Some(time) } => popping(record, side, time, sent, has_all_keys),
             Operation::Advance { blocks: None } => format!("LMOVE {b} {a} LEFT RIGHT"),
             Operation::Advance { blocks: Some(time) } => {
                 format!("BLMOVE {b} {a} LEFT RIGHT {:.3}", time.as_secs_f64())
