@@ -375,8 +375,9 @@ impl Cluster {
 
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
-        // Two masters of a shard can have the same doubts, and both would accept writes. So the later one goes first. The packet
-        // that ends its doubts has its claim. One that has become the later by a new epoch waits until the other must know that.
+        // If two masters of a shard reclaimed the same slot, both would accept writes. So the one with the greater config epoch
+        // goes first, and the other sees its claim in the packet that reports no more slots in doubt. A master that overtakes
+        // the other with a new epoch waits until that epoch must have reached it.
         let rank = |node: &Node| (node.config_epoch, node.id);
         let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
         let rival = mates.filter(|node| node.has_doubts).map(rank).max();
