@@ -457,6 +457,8 @@ marks! {
     GrantOutlivesSibling,
     /// A replica is promoted while its master has granted a slot.
     SuccessorDoubtsGrant,
+    /// A node with slots in doubt or offers is told of a failed master that has slots.
+    DoubterHearsOfFailedOwner,
     /// The target of a migration offers its replicas the slots that it has been granted.
     OfferFollowsGrant,
     /// A promoted replica takes a slot whose claim it had not heard from its master.

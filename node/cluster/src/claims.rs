@@ -285,9 +285,10 @@ impl Cluster {
                 }
             }
         }
-        let Some(heard) = self.oldest_contact().filter(|_| self.is_ok() && self.myself().is_master()) else {
-            return;
-        };
+        // The source may have given the slot to a master that had none, and has failed since.
+        let may_take =
+            || self.is_ok() && self.myself().is_master() && !self.nodes().any(|node| self.is_missing(node));
+        let Some(heard) = self.oldest_contact().filter(|_| may_take()) else { return };
         for (slot, since) in self.slots.abandoned_imports.clone() {
             if heard > since {
                 self.end_missed_import(slot);
@@ -329,6 +330,11 @@ impl Cluster {
         };
         let replaced = gone.iter().all(|node| !has_slots(node) || self.has_successor(node));
         replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
+    }
+
+    /// Whether `node` is a failed master that nobody has replaced. It may return with slots that this node has not heard of.
+    pub(crate) fn is_missing(&self, node: &Node) -> bool {
+        node.is_failed() && node.is_master() && !self.has_successor(node)
     }
 
     /// Whether a working master has replaced `old`.

@@ -199,10 +199,9 @@ impl Cluster {
             }
             let is_ours = |slot| self.slots.owner(slot).is_some_and(|owner| self.same_shard(owner, self.me));
             // A target without slots is no voter, so `lapse` does not wait for it.
-            let is_missing = |to: &Node| to.is_failed() && to.is_master() && !self.has_successor(to);
-            // This node may have missed the promotion of a replica that has the same slots in doubt.
             let has_lapsed = self.may_resume(grant.since)
-                && !self.find_node(grant.to).is_some_and(is_missing)
+                && !self.find_node(grant.to).is_some_and(|to| self.is_missing(to))
+                // This node may have missed the promotion of a replica that has the same slots in doubt.
                 && !(self.myself().is_master() && self.has_successor_with_doubts());
             if grant.must_lapse
                 && (has_lapsed || self.myself().is_replica() && !grant.slots.iter().any(is_ours))
@@ -373,19 +372,28 @@ impl Cluster {
         self.slots_in_doubt().into_iter().filter(|slot| self.owner(*slot) != Owner::Me).collect()
     }
 
+    /// Whether `node` may have slots in doubt, or may have reclaimed them just before it failed.
+    pub(crate) fn may_reclaim(&self, node: &Node) -> bool {
+        match node.is_failed() {
+            true => self.is_missing(node) && (node.has_doubts || !node.has_sent_packet),
+            false => node.has_doubts,
+        }
+    }
+
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
         // If two masters of a shard reclaimed the same slot, both would accept writes. So the one with the greater config epoch
         // goes first, and the other sees its claim in the packet that reports no more slots in doubt. A master that overtakes
         // the other with a new epoch waits until that epoch must have reached it.
         let rank = |node: &Node| (node.config_epoch, node.id);
-        let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id && !node.is_failed());
-        let rival = mates.filter(|node| node.has_doubts).map(rank).max();
+        let mates = self.nodes().filter(|node| node.shard_id == self.myself().shard_id);
+        let rival = mates.filter(|node| self.may_reclaim(node)).map(rank).max();
         let later = rival.filter(|rival| *rival > rank(self.myself())).map(|(_, id)| (id, now));
         let slots = self.slots_left_in_doubt();
         self.slots.outranked = later.or(self.slots.outranked).filter(|_| !slots.is_empty());
         let since = rival.and(self.slots.outranked).map_or(0, |(_, at)| at);
-        if slots.is_empty() || !self.may_resume(since) {
+        let mut targets = slots.iter().filter_map(|slot| self.find_node(self.slots.requests.get(slot)?.0));
+        if slots.is_empty() || !self.may_resume(since) || targets.any(|target| self.is_missing(target)) {
             return;
         }
         // A second master of the shard or its successor has the keys of what it has granted, and gets the time to claim them.

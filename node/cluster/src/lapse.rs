@@ -6,7 +6,13 @@
 //!
 //! Two nodes can differ on who is missing. So a grant or a doubt also lasts while any node announces an open offer, whose
 //! keys would be outdated by the source's next write.
+//!
+//! A failed node without slots is not waited for, but it may have taken some while this node was away. It cannot say so, and a
+//! node with doubts or offers claims nothing that would be corrected. So the others tell it.
 
+use base::probe::{self, Mark};
+
+use crate::node::NodeIndex;
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
 
@@ -48,6 +54,15 @@ impl Cluster {
             if !node.sibling && node.ping_sent == 0 && now > node.data_received + PING_MS {
                 self.send_heartbeat(index, HeartbeatKind::Ping, now);
             }
+        }
+    }
+
+    /// Tells `doubter` of a failed master with slots, if there is one. That is enough to keep it from claiming any.
+    pub(crate) fn report_missing_owner(&mut self, doubter: NodeIndex) {
+        let missing = self.nodes.iter().find(|(_, node)| node.serves_slots() && self.is_missing(node));
+        if let Some((owner, _)) = missing.filter(|(owner, _)| *owner != doubter) {
+            probe::mark(Mark::DoubterHearsOfFailedOwner);
+            self.send_update(doubter, owner);
         }
     }
 

@@ -216,7 +216,7 @@ impl Cluster {
 
     /// Whether a later master of this shard may yet reclaim slots of this one, without the writes that this one would accept.
     pub(crate) fn has_successor_with_doubts(&self) -> bool {
-        self.later_masters().any(|node| node.has_doubts && !node.is_failed())
+        self.later_masters().any(|node| self.may_reclaim(node))
     }
 
     /// The masters of this shard that have a greater epoch than this one.

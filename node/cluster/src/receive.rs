@@ -255,6 +255,9 @@ impl Cluster {
                 self.note_keys_gone(sender, header.config_epoch);
             }
         }
+        if self.nodes[sender].has_doubts || self.nodes[sender].has_open_offers {
+            self.report_missing_owner(sender);
+        }
         self.resolve_epoch_collision(sender, header.config_epoch);
         if header.own_flags & own_flag::VERDICTS == 0 {
             self.gossip_received(Some(sender), false, beat, now);

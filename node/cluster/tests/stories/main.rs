@@ -9,6 +9,7 @@ mod candidacy;
 mod commands;
 mod cut_off;
 mod doubts;
+mod failed_owners;
 mod failover;
 mod formation;
 mod in_sync;

@@ -92,9 +92,9 @@ fn late_news_of_a_successor_does_not_outlast_the_next_promotion() {
     assert!(net.nodes[0].myself().is_master() && net.nodes[0].is_ok());
 }
 
-/// A cluster in which the masters 0 and 3 of one shard have just started with the same slot in doubt.
-fn with_shared_doubt() -> (Net, Slot) {
-    let net = join_shards(&Net::cluster(4, 0), 3);
+/// Restarts all nodes, the masters 0 and 3 in one shard and with the same slot in doubt.
+fn restart_with_shared_doubt(net: &Net) -> (Net, Slot) {
+    let net = join_shards(net, 3);
     let [slot] = first_slot(&net, 0);
     let restart = |(i, node): (usize, &Cluster)| {
         let text = node.nodes_conf().replace(" 0-", " 1-");
@@ -119,7 +119,7 @@ fn assert_that_one_reclaims(mut net: Net, slot: Slot) {
 #[test]
 fn two_that_hear_all_nodes_from_the_same_time_do_not_both_reclaim_a_slot() {
     for silence in [0, 1900] {
-        let (mut net, slot) = with_shared_doubt();
+        let (mut net, slot) = restart_with_shared_doubt(&Net::cluster(4, 0));
         // A node that is silent for a while ends the wait of both with its next packet.
         net.advance(4500);
         net.silent.insert(1);
@@ -135,7 +135,7 @@ fn a_claim_or_an_epoch_that_the_other_hears_late_does_not_make_both_reclaim_a_sl
     for (start, (late, bumps)) in
         (4500..6000).step_by(50).flat_map(|start| [(0, false), (0, true), (3, false)].map(|way| (start, way)))
     {
-        let (mut net, slot) = with_shared_doubt();
+        let (mut net, slot) = restart_with_shared_doubt(&Net::cluster(4, 0));
         net.advance(start);
         net.mute.insert(late);
         if bumps {
@@ -164,4 +164,33 @@ fn an_importer_accepts_the_claim_of_the_older_one_if_that_has_replaced_its_sourc
     net.apart.clear();
     net.advance(30_000);
     assert!(is_served_by(&net, slot, older) && !has_deleted(&net, older, slot));
+}
+
+#[test]
+fn one_does_not_reclaim_a_slot_while_the_later_one_is_down_and_may_have_done_so() {
+    for restarts in [false, true] {
+        let mut net = Net::cluster(5, 0);
+        let slots = Vec::from_iter(net.nodes[3].myself().slots.iter());
+        net.with(3, |node, now| {
+            node.set_config(cluster::Config { allow_replica_migration: false, ..config(3) }, now)
+        });
+        grant_and_take(&mut net, &slots, 3, 2);
+        net.with(3, |node, now| node.end_grant(&slots, now));
+        net.advance(3000);
+        let (mut net, slot) = restart_with_shared_doubt(&net);
+        // It has heard all nodes for long enough, and reclaims the slot at its next tick.
+        net.advance(5300);
+        net.mute.insert(3);
+        net.advance(100);
+        assert!(net.logged(3, "Reclaimed"));
+        net.kill(3);
+        net.mute.clear();
+        if restarts {
+            net.kill(0);
+            net.restart(0);
+        }
+        net.advance(30_000);
+        net.restart(3);
+        assert_that_one_reclaims(net, slot);
+    }
 }

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Slot};
 use cluster::wire::{Body, HEADER_LEN, Packet, decode};
-use cluster::{Cluster, Flags, SLOT_BYTES, SlotBits, SlotSet, slots_of};
+use cluster::{Cluster, Flags, Node, SLOT_BYTES, SlotBits, SlotSet, slots_of};
 
+use crate::node::SimNode;
 use crate::world::World;
 
 /// The packet type of a vote.
@@ -138,21 +139,35 @@ impl World {
         }
     }
 
-    /// The slots whose keys node `i` keeps in case it has to take them back.
-    pub(crate) fn slots_to_reclaim(&self, i: usize) -> Vec<Slot> {
-        let Some(brain) = &self.nodes[i].cluster else { return Vec::new() };
-        brain.slots_in_doubt().into_iter().filter(|slot| !brain.serves(*slot)).collect()
+    /// The config epoch of node `i`, and the slots whose keys it keeps in case it has to take them back.
+    pub(crate) fn slots_to_reclaim(&self, i: usize) -> (u64, Vec<Slot>) {
+        let Some(brain) = &self.nodes[i].cluster else { return (0, Vec::new()) };
+        let doubted = brain.slots_in_doubt().into_iter().filter(|slot| !brain.serves(*slot));
+        (brain.myself().config_epoch, doubted.collect())
     }
 
-    /// Node `i` must not have taken any of these back from a master that accepts writes to it. Its own keys lack them.
-    pub(crate) fn check_reclaimed(&mut self, i: usize, doubted: &[Slot]) {
+    /// Node `i` must not have taken any of these back from a master that accepts writes to it, or from a later one that did until it
+    /// crashed and has not been replaced. The keys of node `i` lack these writes.
+    pub(crate) fn check_reclaimed(&mut self, i: usize, (epoch, doubted): (u64, Vec<Slot>)) {
         let Some(brain) = &self.nodes[i].cluster else { return };
-        for &slot in doubted.iter().filter(|slot| brain.serves(**slot)) {
+        let others = || self.nodes.iter().enumerate().filter(|(j, _)| *j != i);
+        let may_return = |crashed: &&Cluster| {
+            let old = crashed.myself();
+            let replaces = |new: &Node| {
+                new.is_master() && new.shard_id == old.shard_id && new.config_epoch > old.config_epoch
+            };
+            let mut states = others().filter_map(|(_, node)| node.cluster.as_ref().or(node.crashed.as_ref()));
+            old.config_epoch > epoch && !states.any(|other| replaces(other.myself()))
+        };
+        for slot in doubted.into_iter().filter(|slot| brain.serves(*slot)) {
             let writes = |other: &Cluster| other.is_ok() && other.serves(slot) && !other.is_granted(slot);
-            let is_writer =
-                |j: &usize| self.nodes[*j].runs() && self.nodes[*j].cluster.as_ref().is_some_and(writes);
-            if let Some(j) = (0..self.nodes.len()).filter(|j| *j != i).find(is_writer) {
-                self.checks.broken = Some(format!("node {i} reclaims slot {slot} while node {j} serves it"));
+            let is_writer = |(_, node): &(usize, &SimNode)| {
+                let running = node.cluster.as_ref().filter(|_| node.runs());
+                running.or(node.crashed.as_ref().filter(may_return)).is_some_and(writes)
+            };
+            if let Some((j, _)) = others().find(is_writer) {
+                self.checks.broken =
+                    Some(format!("node {i} reclaims slot {slot}, which node {j} has served"));
             }
         }
     }

@@ -196,11 +196,10 @@ impl World {
 
     /// Ends the process of a node. Its kernel closes its connections, unless the whole host goes down.
     pub(crate) fn crash(&mut self, i: usize, host: bool) {
-        if self.nodes[i].cluster.take().is_none() {
-            return;
-        }
+        let Some(brain) = self.nodes[i].cluster.take() else { return };
         self.switches.remove(&self.nodes[i].process);
         let node = &mut self.nodes[i];
+        node.crashed = (self.options.moves && !node.disk.has_unsaved_commitments()).then_some(brain);
         node.stopped = false;
         node.host_up = !host;
         node.life += 1;

@@ -30,6 +30,8 @@ pub enum Waiting {
 pub struct SimNode {
     /// Its cluster state machine; `None` while its process is down.
     pub cluster: Option<Cluster>,
+    /// In a run with moves: that of its last crash, unless its file lacked something.
+    pub crashed: Option<Cluster>,
     /// The generation of its process. Events for older ones are ignored.
     pub life: u32,
     /// Its node ID, which never changes.
@@ -77,6 +79,7 @@ impl SimNode {
     pub fn new(id: NodeId, config: Config, process: usize, skew: i64) -> SimNode {
         SimNode {
             cluster: None,
+            crashed: None,
             life: 0,
             id,
             config,
@@ -123,7 +126,7 @@ impl SimNode {
         self.following = None;
         self.paused_until = 0;
         self.unreachable_voters.clear();
-        self.cluster = Some(brain);
+        (self.cluster, self.crashed) = (Some(brain), None);
         Ok(())
     }
 

@@ -270,7 +270,7 @@ impl World {
         self.take_notices(i);
         let doubted = self.slots_to_reclaim(i);
         self.with(i, |brain, now| brain.tick(now));
-        self.check_reclaimed(i, &doubted);
+        self.check_reclaimed(i, doubted);
         if !self.nodes[i].config.standard_elections {
             let mode = BalanceMode::Restore(self.options.node_timeout);
             self.with(i, |brain, now| brain.balance_roles(mode, true, now));
