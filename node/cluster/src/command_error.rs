@@ -63,6 +63,8 @@ pub enum CommandError {
     ForgetMyself,
     /// FORGET of this node's master.
     ForgetMyMaster,
+    /// FORGET of a master whose replicas may have slots that this node would take back.
+    ForgetPossibleOwner,
     /// GROUP REMOVE of a running member that a restarted master waits for.
     AwaitedMember,
     /// REPLICATE of this node.
@@ -145,6 +147,9 @@ impl fmt::Display for CommandError {
                 f.write_str("TRYAGAIN This master has restarted, and that member may have newer data")
             }
             E::ForgetMyMaster => f.write_str("ERR Can't forget my master!"),
+            E::ForgetPossibleOwner => f.write_str(
+                "ERR That master may have taken slots from me. Send one of its replicas CLUSTER FAILOVER TAKEOVER, or forget them first",
+            ),
             E::ReplicateMyself => f.write_str("ERR Can't replicate myself"),
             E::ReplicateReplica => f.write_str("ERR I can only replicate a master, not a replica."),
             E::NotEmpty => {

@@ -183,7 +183,9 @@ impl Cluster {
     /// Handles a ban from another node's gossip: removes the node and bans it here too.
     fn forget_by_gossip(&mut self, id: NodeId, ttl_s: u64, now: u64) {
         let Some(node) = self.nodes.find(id) else { return };
-        if node == self.me || self.nodes[self.me].master == Some(node) || self.bans.contains(id, now) {
+        let is_needed =
+            self.nodes[self.me].master == Some(node) || self.awaits_replicas_of(&self.nodes[node]);
+        if node == self.me || is_needed || self.bans.contains(id, now) {
             return;
         }
         let ttl_ms = ttl_s.saturating_mul(1000).min(MAX_BAN_MS);

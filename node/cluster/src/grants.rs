@@ -380,6 +380,16 @@ impl Cluster {
         }
     }
 
+    /// Whether this node would reclaim slots if it forgot `node`, although a replica of that may have newer keys of them.
+    pub(crate) fn awaits_replicas_of(&self, node: &Node) -> bool {
+        let is_open = |slot: Slot| self.is_granted(slot) || self.is_in_doubt(slot);
+        let is_target = self.slots.requests.iter().any(|(slot, (by, _))| *by == node.id && is_open(*slot));
+        let is_rival = self.has_doubts() && self.later_masters().any(|later| later.id == node.id);
+        (is_target || is_rival && self.may_reclaim(node))
+            && !node.replicas.is_empty()
+            && !self.has_successor(node)
+    }
+
     /// Claims these slots if no other node wants them.
     pub(crate) fn settle_slots_in_doubt(&mut self, now: u64) {
         // If two masters of a shard reclaimed the same slot, both would accept writes. So the one with the greater config epoch

@@ -24,6 +24,9 @@ impl Cluster {
         if self.myself().master == Some(node) {
             return Err(CommandError::ForgetMyMaster);
         }
+        if self.awaits_replicas_of(&self.nodes[node]) {
+            return Err(CommandError::ForgetPossibleOwner);
+        }
         let id = self.nodes[node].id;
         if self.config.is_group && self.may_soon_take_over(&self.nodes[node], now) {
             probe::mark(Mark::AwaitedMemberStays);

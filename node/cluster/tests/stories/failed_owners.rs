@@ -10,7 +10,7 @@ use crate::moves_and_failovers::{TARGET_REPLICA, tell};
 /// Adds a master without slots.
 fn join(net: &mut Net) -> usize {
     let new = net.nodes.len();
-    net.nodes.push(Cluster::new(config(new), Random::from_number(99), net.now));
+    net.nodes.push(Cluster::new(config(new), Random::from_number(99 + new as u64), net.now));
     net.ok(new, "meet 127.0.0.1 7000");
     net.advance(5000);
     new
@@ -134,4 +134,33 @@ fn an_importer_does_not_take_the_slot_for_one_that_its_source_has_given_up() {
     let (owner, [slot]) = (join(&mut net), first_slot(&net, 0));
     net.ok(2, &format!("setslot {slot} importing {}", net.id(0)));
     assert_that_it_leaves(&mut net, slot, 2, owner);
+}
+
+#[test]
+fn the_source_does_not_forget_its_target_while_a_replica_may_have_the_slot() {
+    for is_promoted in [true, false] {
+        let mut net = Net::cluster(5, 0);
+        let (target, replica, [slot]) = (join(&mut net), join(&mut net), first_slot(&net, 0));
+        net.ok(replica, &format!("replicate {}", net.id(target)));
+        net.advance(3000);
+        grant_and_crash(&mut net, &[slot], target);
+        take(&mut net, slot, target);
+        [target, replica].into_iter().for_each(|node| net.kill(node));
+        net.restart(0);
+        let forget = format!("forget {}", net.id(target));
+        // The others pass the ban on.
+        net.ok(1, &forget);
+        net.advance(20_000);
+        assert!(!net.logged(0, "Reclaimed") && net.error(0, &forget).contains("TAKEOVER"));
+        if is_promoted {
+            net.restart(replica);
+            net.ok(replica, "failover takeover");
+        } else {
+            net.ok(0, &format!("forget {}", net.id(replica)));
+        }
+        net.advance(3000);
+        net.ok(0, &forget);
+        net.advance(20_000);
+        assert!(net.nodes[if is_promoted { replica } else { 0 }].serves(slot) && net.nodes[0].is_ok());
+    }
 }
