@@ -225,6 +225,8 @@ marks! {
     ScriptReachesDemotedCore,
     /// The rest of a request runs although the cluster is down by now.
     RequestOutlastsCluster,
+    /// A request is refused because another node may have its key, after an interrupted migration.
+    RequestMeetsSplitSlot,
 
     // Eviction and expiry
     /// A key is evicted.

@@ -16,7 +16,6 @@ use base::{NodeId, Slot};
 
 use crate::command_error::CommandError;
 use crate::effects::{Effect, Save};
-use crate::key_moves::suspend_undone_imports;
 use crate::node::NodeIndex;
 use crate::slot_set::{SlotBits, SlotSet, slots_of, without};
 use crate::slots::Owner;
@@ -203,7 +202,6 @@ pub fn resolve_handovers(siblings: &mut [Cluster], now: u64) {
     for ((taker, giver), slots) in orphans {
         siblings[taker].take_slots(&slots, ids[giver], now);
     }
-    suspend_undone_imports(siblings);
 }
 
 pub(crate) fn slot_count_text(slots: &[Slot]) -> String {

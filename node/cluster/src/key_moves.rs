@@ -10,13 +10,14 @@ use base::{NodeId, Slot};
 
 use crate::state::Cluster;
 
-/// Called at a start. An ASK from before it is wrong if a power cut has made the source forget the move. MIGRATE would
-/// overwrite what a client then writes on the target, so that waits for the next SETSLOT IMPORTING.
-pub(crate) fn suspend_undone_imports(siblings: &mut [Cluster]) {
+/// Called at a start. An ASK from before it is wrong if a power cut has made the source forget the move, or the deletion of a
+/// key, as it can if its files `may_lack_writes`. MIGRATE would overwrite what a client then writes on the target, so that waits
+/// for the next SETSLOT IMPORTING.
+pub fn suspend_undone_imports(siblings: &mut [Cluster], may_lack_writes: bool) {
     for target in 0..siblings.len() {
         for slot in siblings[target].slots.importing.clone().into_keys() {
             let source = siblings.iter().find(|sibling| sibling.serves(slot));
-            if source.is_some_and(|source| source.migrating_to(slot).is_none()) {
+            if source.is_some_and(|source| may_lack_writes || source.migrating_to(slot).is_none()) {
                 siblings[target].note_interrupted_move(slot);
             }
         }

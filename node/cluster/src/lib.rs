@@ -101,6 +101,7 @@ pub use handover::resolve_handovers;
 pub use health::{DownReason, State};
 pub use identities::{Found, restore_identities};
 pub use in_sync::{Protection, Roster};
+pub use key_moves::suspend_undone_imports;
 pub use links::{ConnectFailure, LinkId};
 pub use manual_failover::FailoverMode;
 pub use move_notes::MoveNote;

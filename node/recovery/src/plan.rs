@@ -40,6 +40,8 @@ pub struct Plan {
     pub sources: Vec<Source>,
     /// The files in `dir` replace all that.
     pub imports: bool,
+    /// An AOF is from before the last boot, or has been repaired.
+    pub may_lack_writes: bool,
 }
 
 /// What is cut off one AOF. A copy of it is kept.
@@ -98,6 +100,8 @@ pub enum Source {
 pub fn plan(directory: &Directory, config: &Config) -> Result<Plan, Refusal> {
     let (homes, appendonly) = (&directory.homes, config.persistence.appendonly);
     let mut plan = Plan { imports: directory.unfinished == Some(Operation::Import), ..Plan::default() };
+    let mut anchors = homes.iter().flat_map(|home| &home.log.anchor);
+    plan.may_lack_writes = anchors.any(|anchor| anchor.boot != directory.boot);
     let overwrites_replicas = config.master_address().is_none() && !config.is_replicated();
     let is_strict = config.ringmaster.load_mismatched_files == MismatchedFiles::No;
     if directory.was_promoted && appendonly && overwrites_replicas && is_strict {

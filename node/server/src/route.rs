@@ -242,6 +242,9 @@ fn route_slow_path<'a>(
     if cluster.is_collected(slot) && (leaves_to.is_some() || is_asked) && !route_flags.must_finish {
         // RESTORE-ASKING brings the keys.
         let is_safe = command.has(table::ASKING) || !may_write(command) && presence().is_complete();
+        if !is_safe {
+            probe::mark(Mark::RequestMeetsSplitSlot);
+        }
         return if is_safe { Route::Here } else { Route::Refuse(SPLIT) };
     } else if let Some(to) = leaves_to {
         let keys = presence();

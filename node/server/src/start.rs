@@ -81,6 +81,7 @@ pub fn run(loaded: Loaded) -> Result<(), String> {
     resize::forget(&config, &mut clusters, &gone);
     let homes = Vec::from_iter(locations.iter().map(|location| folder(&config, location)));
     let plan = storage::recover_files(&config, &homes, &clusters, homes.len())?;
+    cluster::suspend_undone_imports(&mut clusters, plan.may_lack_writes);
     // Only now, so that the files are not expected to hold slots that their cores did not have.
     let is_bootstrapped_late = cluster_state::bootstrap_late(&config, &mut clusters);
     let group = group::load(&config, &locations[0], &clusters)?;

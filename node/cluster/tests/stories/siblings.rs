@@ -352,8 +352,8 @@ fn the_doubts_that_a_core_has_inherited_from_its_sibling_outlast_a_restart() {
 }
 
 #[test]
-fn a_start_suspends_an_import_that_the_sibling_has_forgotten() {
-    for source_remembers in [false, true] {
+fn a_start_suspends_an_import_if_the_sibling_may_have_forgotten_it_or_a_deletion() {
+    for (source_remembers, may_lack_writes) in [(false, false), (true, false), (true, true)] {
         let siblings = (0..2).map(|i| ("127.0.0.1".to_string(), config(i))).collect();
         let mut nodes = bootstrap(siblings, &mut Random::from_number(9), NOW);
         let (slot, source, target) = (Slot::ZERO, nodes[0].my_id(), nodes[1].my_id());
@@ -361,8 +361,8 @@ fn a_start_suspends_an_import_that_the_sibling_has_forgotten() {
         if source_remembers {
             nodes[0].set_slot(slot, SetSlot::Migrating(target), 0, false, NOW).unwrap();
         }
-        cluster::resolve_handovers(&mut nodes, NOW);
-        assert_eq!(nodes[1].is_collected(slot), !source_remembers);
+        cluster::suspend_undone_imports(&mut nodes, may_lack_writes);
+        assert_eq!(nodes[1].is_collected(slot), !source_remembers || may_lack_writes);
         nodes[1].set_slot(slot, SetSlot::Importing(source), 0, false, NOW).unwrap();
         assert!(!nodes[1].is_collected(slot));
     }

@@ -177,6 +177,7 @@ impl World {
         }
         let mut brains: Vec<Cluster> = cores.iter().filter_map(|i| self.nodes[*i].cluster.take()).collect();
         cluster::resolve_handovers(&mut brains, self.nodes[cores[0]].clock(self.now));
+        cluster::suspend_undone_imports(&mut brains, false);
         for (&i, brain) in cores.iter().zip(brains) {
             self.nodes[i].cluster = Some(brain);
         }
