@@ -8,7 +8,7 @@ if that takes the lock.
 import argparse, ast, asyncio, contextlib, hashlib, multiprocessing, os, re, subprocess, tempfile
 
 import units
-from servers import Client, production
+from servers import Client, median, production
 
 SIDEKIQ = """
 Redis.silence_deprecations = true
@@ -155,6 +155,12 @@ def run(server, name, count):
     return [new - old for new, old in zip(requests(server), before)]
 
 
+def cpu_seconds(server, name, count):
+    start = server.cpu_seconds()
+    run(server, name, count)
+    return server.cpu_seconds() - start
+
+
 def scripts(server, name):
     """The last call of each script of an application, by its SHA-1."""
     monitor, calls = Client(server.client_port), {}
@@ -174,18 +180,24 @@ def main():
     parser.add_argument("--cores", type=int, default=32)
     parser.add_argument("--jobs", type=int, default=400, help="of each application; BullMQ does four times as many")
     parser.add_argument("--scripts", default="tagged", help="the value of ingress-parallel-scripts")
+    parser.add_argument("--before", metavar="BINARY", help="also show the master's CPU time relative to that of this binary")
     parser.add_argument("applications", nargs="*", default=list(APPLICATIONS), help=" ".join(APPLICATIONS))
     options = parser.parse_args()
-    server, _ = production("ours", f"--ingress-standalone yes --ingress-parallel-scripts {options.scripts}", options.cores)
+    directives = f"--ingress-standalone yes --ingress-parallel-scripts {options.scripts}"
+    server, _ = production("ours", directives, options.cores)
+    before = options.before and production("ours", directives, options.cores, binary=os.path.abspath(options.before))[0]
     for name in options.applications:
         locked, held, total = run(server, name, options.jobs)
         print(f"{name:13}{locked / total:7.2%} serialized ({locked} of {total} requests), {held / total:.1%} hold their cores", flush=True)
+        if before:
+            ratios = [cpu_seconds(server, name, options.jobs) / cpu_seconds(before, name, options.jobs) for _ in range(5)]
+            print(f"    CPU time: {median(ratios):.2f} (median of 5 runs in turn, {min(ratios):.2f} to {max(ratios):.2f})", flush=True)
         for sha, call in scripts(server, name).items() if locked else ():
             for _ in range(2):  # the first call may have to fetch the script from another core
-                before = requests(server)[0]
+                earlier = requests(server)[0]
                 with contextlib.suppress(RuntimeError):  # its job may be gone
                     server.client.call(*call)
-            if requests(server)[0] > before:
+            if requests(server)[0] > earlier:
                 text = " ".join(server.client.call("SCRIPT", "SHOW", sha).decode().split())
                 print(f"    {sha[:8]}, {int(call[2])} keys: {text[:90]}", flush=True)
 

@@ -3,7 +3,7 @@
 Commands of servers are templates: {port}, {other_port}, {last_port} and {dir} are filled in. Ports begin at BASE_PORT (7600) of the
 environment; our binaries are those in RELEASE, or else in target/release.
 """
-import argparse, atexit, collections, contextlib, ctypes, inspect, json, os, pathlib, re, shlex, shutil, signal, subprocess, sys, tempfile, time
+import argparse, atexit, collections, contextlib, ctypes, inspect, json, os, pathlib, re, shlex, shutil, signal, socket, subprocess, sys, tempfile, time
 from statistics import median
 
 HERE = os.path.dirname(os.path.abspath(__file__))
@@ -42,6 +42,11 @@ class Server:
         global _next_port
         self.port, _next_port = _next_port, _next_port + room
         self.other_port, self.last_port = self.port + room // 2, self.port + room - 1
+        for port in range(self.port, _next_port):
+            try:
+                socket.create_server(("127.0.0.1", port)).close()
+            except OSError as error:  # The load would go to whatever listens there.
+                raise SystemExit(f"cannot use port {port}: {os.strerror(error.errno)}. Set BASE_PORT to the first of other ports")
         self.template, self.cpu = template, cpu
         self.client_port = self.other_port if "--ingress-port {other_port}" in template else self.port
         self.folder = folder or tempfile.mkdtemp(prefix="bench-")
@@ -161,10 +166,10 @@ def standalone(kind, options="", cores=1, binary=None, cpu=None):
     return server
 
 
-def production(kind, options="", cores=1, cpus=(None, None)):
+def production(kind, options="", cores=1, cpus=(None, None), binary=None):
     """A `standalone` master and its replica, both with an AOF. `cpus` are theirs."""
     options = f"--bind 127.0.0.1 --appendonly yes --auto-aof-rewrite-percentage 0 --repl-diskless-sync-delay 0 {options}"
-    master, replica = (standalone(kind, options, cores, cpu=cpu) for cpu in cpus)
+    master, replica = (standalone(kind, options, cores, binary, cpu) for cpu in cpus)
     replica.client.call("REPLICAOF", "127.0.0.1", master.client_port)
     wait_until("the replica is in sync", lambda: replica.client.info("replication").get("master_link_status") == "up")
     return master, replica
