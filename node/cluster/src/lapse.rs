@@ -7,7 +7,7 @@
 //! Two nodes can differ on who is missing. So a grant or a doubt also lasts while any node announces an open offer, whose
 //! keys would be outdated by the source's next write.
 //!
-//! A failed node without slots is not waited for, but it may have taken some while this node was away. It cannot say so, and a
+//! Most failed nodes without slots are not waited for, but one may have taken some while this node was away. It cannot say so, and a
 //! node with doubts or offers claims nothing that would be corrected. So the others tell it.
 
 use base::probe::{self, Mark};
