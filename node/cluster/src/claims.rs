@@ -102,7 +102,8 @@ impl Cluster {
         let is_outdated = |slot: Slot| {
             is_replaced
                 && self.slots.not_claimed.contains(slot)
-                && (has_doubts && self.is_in_doubt(slot) || is_from_other(slot))
+                && (has_doubts && self.is_in_doubt(slot) && !self.follows_grant(slot, claimer, epoch)
+                    || is_from_other(slot))
                 && self.slots.owner(slot) != Some(claimer)
                 || self.precedes_request(slot, claimer, epoch)
                 || claimer == my_master && self.precedes_doubt(slot, epoch)
@@ -334,7 +335,18 @@ impl Cluster {
 
     /// Whether `node` is a failed master that nobody has replaced. It may return with slots that this node has not heard of.
     pub(crate) fn is_missing(&self, node: &Node) -> bool {
-        node.is_failed() && node.is_master() && !self.has_successor(node)
+        node.is_failed() && node.is_master() && !self.is_fully_replaced(node)
+    }
+
+    /// Whether a successor has all slots of `old`, or may have the rest in doubt. Otherwise it is only a second master.
+    pub(crate) fn is_fully_replaced(&self, old: &Node) -> bool {
+        let has_doubts = |mate: &Node| mate.shard_id == old.shard_id && mate.has_doubts && !mate.is_failed();
+        self.has_successor(old) && (!self.has_claims(old) || self.nodes().any(has_doubts))
+    }
+
+    /// Whether `node` has slots that it has not stopped claiming.
+    pub(crate) fn has_claims(&self, node: &Node) -> bool {
+        node.slots.iter().any(|slot| !self.slots.not_claimed.contains(slot))
     }
 
     /// Whether a working master has replaced `old`.

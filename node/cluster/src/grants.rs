@@ -94,6 +94,14 @@ impl Cluster {
         precedes
     }
 
+    /// Whether `claimer` has taken `slot` since it came into doubt. It may seem to have been replaced, because its shard has
+    /// two masters. The predecessor of this node has only kept the slot, and may have lost the keys.
+    pub(crate) fn follows_grant(&self, slot: Slot, claimer: NodeIndex, epoch: u64) -> bool {
+        let is_newer = self.slots.requests.get(&slot).is_some_and(|(_, floor)| epoch > *floor)
+            || self.slots.owner(slot).is_some_and(|owner| epoch > self.nodes[owner].config_epoch);
+        is_newer && self.predecessor.is_none_or(|(id, _)| id != self.nodes[claimer].id)
+    }
+
     /// Notes that the replicas will be told of a grant of `slots`. That must wait until `nodes.conf` is saved.
     pub fn prepare_grant(&mut self, slots: &SlotSet, now: u64) {
         slots.iter().for_each(|slot| _ = self.slots.once_granted.insert(slot));
@@ -387,7 +395,7 @@ impl Cluster {
         let is_rival = self.has_doubts() && self.later_masters().any(|later| later.id == node.id);
         (is_target || is_rival && self.may_reclaim(node))
             && !node.replicas.is_empty()
-            && !self.has_successor(node)
+            && !self.is_fully_replaced(node)
     }
 
     /// Claims these slots if no other node wants them.

@@ -57,12 +57,18 @@ impl Cluster {
         }
     }
 
-    /// Tells `doubter` of a failed master with slots, if there is one. That is enough to keep it from claiming any.
-    pub(crate) fn report_missing_owner(&mut self, doubter: NodeIndex) {
-        let missing = self.nodes.iter().find(|(_, node)| node.serves_slots() && self.is_missing(node));
-        if let Some((owner, _)) = missing.filter(|(owner, _)| *owner != doubter) {
-            probe::mark(Mark::DoubterHearsOfFailedOwner);
-            self.send_update(doubter, owner);
+    /// Tells `doubter` of the failed masters with slots. One without a successor is enough to keep it from claiming any.
+    pub(crate) fn report_missing_owners(&mut self, doubter: NodeIndex) {
+        let failed = self.nodes.select(|node| node.is_failed() && node.serves_slots());
+        for owner in failed.into_iter().filter(|owner| *owner != doubter) {
+            let is_replaced = self.has_successor(&self.nodes[owner]);
+            if !is_replaced || self.has_claims(&self.nodes[owner]) {
+                probe::mark(Mark::DoubterHearsOfFailedOwner);
+                self.send_update(doubter, owner);
+            }
+            if !is_replaced {
+                break;
+            }
         }
     }
 

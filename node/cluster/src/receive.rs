@@ -256,7 +256,7 @@ impl Cluster {
             }
         }
         if self.nodes[sender].has_doubts || self.nodes[sender].has_open_offers {
-            self.report_missing_owner(sender);
+            self.report_missing_owners(sender);
         }
         self.resolve_epoch_collision(sender, header.config_epoch);
         if header.own_flags & own_flag::VERDICTS == 0 {

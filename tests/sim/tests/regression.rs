@@ -231,6 +231,12 @@ fn a_move_that_has_ended_is_not_cancelled() {
     check_moves(9_568_454, Options { masters: 4, replicas: 1, ..Options::of_seed(9_568_454) });
 }
 
+/// A replica had missed that a second master took a slot in doubt. After its promotion, it took that claim for an outdated one.
+#[test]
+fn a_doubt_yields_to_the_claim_of_a_second_master() {
+    check_moves(9_700_090, Options::of_seed(9_700_090));
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

@@ -221,3 +221,22 @@ fn a_replaced_master_that_restarts_while_its_successor_is_away_still_waits_for_i
     net.silent.clear();
     assert_writes_last(&mut net, slot);
 }
+
+#[test]
+fn a_successor_that_restarts_keeps_the_keys_whatever_epoch_its_failed_predecessor_has_had() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], target, floor) = (first_slot(&net, 0), net.id(2), net.nodes[2].myself().config_epoch);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Requested(target, floor), slot);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    // The source has kept the slot, and its replica has heard neither that nor of the new epoch.
+    net.apart = [[0, SOURCE_REPLICA]].into();
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1500);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.kill(0);
+    net.kill(SOURCE_REPLICA);
+    net.restart(SOURCE_REPLICA);
+    assert_eq!(net.nodes[SOURCE_REPLICA].slots_in_doubt(), [slot]);
+    net.advance(30_000);
+    assert!(net.nodes[SOURCE_REPLICA].serves(slot) && !has_deleted(&net, SOURCE_REPLICA, slot));
+}

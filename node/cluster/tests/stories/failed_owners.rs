@@ -16,18 +16,18 @@ fn join(net: &mut Net) -> usize {
     new
 }
 
-/// Node 0 grants `slots` as it does to a Ringmaster node, and crashes.
-fn grant_and_crash(net: &mut Net, slots: &[Slot], to: usize) {
-    let (to, floor) = (net.id(to), net.nodes[0].myself().config_epoch);
-    net.with(0, |node, now| {
+/// The source grants `slots` as it does to a Ringmaster node, and crashes.
+pub fn grant_and_crash(net: &mut Net, slots: &[Slot], source: usize, target: usize) {
+    let (to, floor) = (net.id(target), net.nodes[source].myself().config_epoch);
+    net.with(source, |node, now| {
         node.note_request(&SlotSet::from_iter(slots.iter().copied()), to, floor);
         assert!(node.grant_slots(slots, to, now));
     });
-    net.kill(0);
+    net.kill(source);
 }
 
-fn take(net: &mut Net, slot: Slot, target: usize) {
-    let (source, epoch) = (net.id(0), net.nodes[0].myself().config_epoch);
+pub fn take(net: &mut Net, slot: Slot, source: usize, target: usize) {
+    let (source, epoch) = (net.id(source), net.nodes[source].myself().config_epoch);
     net.with(target, |node, now| node.take_granted_slots(&[slot], source, Some(epoch), now));
     net.advance(500);
 }
@@ -52,9 +52,9 @@ fn the_source_waits_for_a_target_that_has_taken_its_first_slot() {
     for is_heard in [true, false] {
         let mut net = Net::cluster(5, 0);
         let (target, [slot]) = (join(&mut net), first_slot(&net, 0));
-        grant_and_crash(&mut net, &[slot], target);
+        grant_and_crash(&mut net, &[slot], 0, target);
         net.mute.extend((!is_heard).then_some(target));
-        take(&mut net, slot, target);
+        take(&mut net, slot, 0, target);
         assert_that_it_waits(&mut net, slot, target);
     }
 }
@@ -63,8 +63,8 @@ fn the_source_waits_for_a_target_that_has_taken_its_first_slot() {
 fn the_source_waits_for_a_node_to_which_the_target_has_passed_the_slot() {
     let mut net = Net::cluster(5, 0);
     let (next, [slot]) = (join(&mut net), first_slot(&net, 0));
-    grant_and_crash(&mut net, &[slot], 2);
-    take(&mut net, slot, 2);
+    grant_and_crash(&mut net, &[slot], 0, 2);
+    take(&mut net, slot, 0, 2);
     grant_and_take(&mut net, &[slot], 2, next);
     net.advance(500);
     net.with(2, |node, now| node.end_grant(&[slot], now));
@@ -80,7 +80,7 @@ fn the_source_of_all_its_slots_waits_for_a_successor_that_has_reclaimed_them() {
     net.with(0, |node, now| {
         node.set_config(Config { replica_no_failover: NoFailover::Yes, ..config(0) }, now)
     });
-    grant_and_crash(&mut net, &slots, 2);
+    grant_and_crash(&mut net, &slots, 0, 2);
     net.advance(30_000);
     assert_that_it_waits(&mut net, slots[0], SUCCESSOR);
 }
@@ -89,7 +89,7 @@ fn the_source_of_all_its_slots_waits_for_a_successor_that_has_reclaimed_them() {
 fn the_source_reclaims_a_slot_once_its_target_is_forgotten() {
     let mut net = Net::cluster(5, 0);
     let (target, [slot]) = (join(&mut net), first_slot(&net, 0));
-    grant_and_crash(&mut net, &[slot], target);
+    grant_and_crash(&mut net, &[slot], 0, target);
     net.kill(target);
     net.restart(0);
     net.advance(20_000);
@@ -143,8 +143,8 @@ fn the_source_does_not_forget_its_target_while_a_replica_may_have_the_slot() {
         let (target, replica, [slot]) = (join(&mut net), join(&mut net), first_slot(&net, 0));
         net.ok(replica, &format!("replicate {}", net.id(target)));
         net.advance(3000);
-        grant_and_crash(&mut net, &[slot], target);
-        take(&mut net, slot, target);
+        grant_and_crash(&mut net, &[slot], 0, target);
+        take(&mut net, slot, 0, target);
         [target, replica].into_iter().for_each(|node| net.kill(node));
         net.restart(0);
         let forget = format!("forget {}", net.id(target));

@@ -3,6 +3,7 @@
 use base::Slot;
 use cluster::{Cluster, MoveNote, Random, SlotSet, wire};
 
+use crate::failed_owners::{grant_and_crash, take};
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 use crate::moves_and_failovers::tell;
@@ -192,5 +193,56 @@ fn one_does_not_reclaim_a_slot_while_the_later_one_is_down_and_may_have_done_so(
         net.advance(30_000);
         net.restart(3);
         assert_that_one_reclaims(net, slot);
+    }
+}
+
+/// The `owner` accepts writes to `slot`, which the `doubter` has in doubt. It must keep them, also if it is down for a while.
+#[track_caller]
+fn assert_that_it_keeps(mut net: Net, slot: Slot, [owner, doubter]: [usize; 2], is_down: bool) {
+    assert!(net.nodes[owner].serves(slot) && net.nodes[doubter].slots_in_doubt() == [slot]);
+    if is_down {
+        net.kill(owner);
+    }
+    (net.apart, net.mute) = Default::default();
+    net.advance(30_000);
+    assert!(!net.logged(doubter, "Reclaimed"), "{is_down}");
+    net.dead.clone().into_iter().for_each(|node| net.restart(node));
+    net.advance(20_000);
+    assert!(is_served_by(&net, slot, owner) && !has_deleted(&net, owner, slot), "{is_down}");
+}
+
+#[test]
+fn one_with_a_doubt_leaves_the_slot_to_another_successor_that_it_has_overtaken_unawares() {
+    for is_down in [false, true] {
+        let (doubter, owner) = (5, 10);
+        let mut net = Net::cluster(5, 10);
+        let ([slot], target) = (first_slot(&net, 0), net.id(2));
+        tell(&mut net, doubter, MoveNote::Granted(target), slot);
+        net.apart = [[doubter, owner], [doubter, 0]].into();
+        net.ok(doubter, "failover takeover");
+        net.advance(1500);
+        net.ok(owner, "failover takeover");
+        net.kill(0);
+        net.advance(1500);
+        net.command(doubter, "bumpepoch").unwrap();
+        net.advance(500);
+        assert_that_it_keeps(net, slot, [owner, doubter], is_down);
+    }
+}
+
+#[test]
+fn a_source_that_restarts_leaves_the_slot_to_the_older_one_if_that_is_its_target() {
+    for (is_heard, is_down) in [(true, false), (true, true), (false, true)] {
+        let mut net = join_shards(&Net::cluster(5, 0), 3);
+        net.advance(15_000);
+        let [slot] = first_slot(&net, 2);
+        grant_and_crash(&mut net, &[slot], 2, 0);
+        net.mute.extend((!is_heard).then_some(0));
+        take(&mut net, slot, 2, 0);
+        net.command(3, "bumpepoch").unwrap();
+        net.apart = [[0, 2]].into();
+        net.restart(2);
+        net.advance(500);
+        assert_that_it_keeps(net, slot, [0, 2], is_down);
     }
 }
