@@ -110,13 +110,20 @@ impl Cluster {
     }
 
     /// Whether the first heartbeat of `sender` as a master shows that it has replaced this node, although it may take no
-    /// slot: all are in doubt, or there are none. Where there is an in-sync set, that alone tells.
+    /// slot: all are in doubt, or there are none.
     pub(crate) fn is_successor_without_claim(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
         let (node, myself) = (&self.nodes[sender], self.myself());
         node.master == Some(self.me)
-            && myself.is_master()
             && (node.has_doubts || myself.slots.is_empty())
-            && node.config_epoch > myself.config_epoch
+            && self.is_from_later_master(sender, beat)
+    }
+
+    /// Whether this master and `sender` are in one shard, by its own word, and `sender` has the greater epoch. Where there is an
+    /// in-sync set, that alone tells which is the later one.
+    pub(crate) fn is_from_later_master(&self, sender: NodeIndex, beat: &Heartbeat) -> bool {
+        let myself = self.myself();
+        myself.is_master()
+            && self.nodes[sender].config_epoch > myself.config_epoch
             && !self.has_in_sync_set()
             && beat
                 .extensions

@@ -34,6 +34,7 @@ use crate::node::{Node, NodeIndex};
 use crate::slot_commands::SetSlot;
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
+use crate::wire::Heartbeat;
 
 /// A slot whose keys this shard has received.
 #[derive(Debug, Clone, Copy)]
@@ -202,6 +203,20 @@ impl Cluster {
     /// Whether this master has been replaced, and its successor may yet take the slots that it has left.
     pub(crate) fn may_lose_slots_to_successor(&self) -> bool {
         self.slots.replaced_at.is_some() && self.myself().serves_slots()
+    }
+
+    /// Begins that wait if `sender` is a later master with doubts. This one may have missed its promotion, and which slots are
+    /// in doubt is not on the bus.
+    pub(crate) fn await_doubts_of(&mut self, sender: NodeIndex, beat: &Heartbeat) {
+        let is_serving = self.myself().serves_slots() && self.slots.replaced_at.is_none();
+        if self.nodes[sender].has_doubts
+            && is_serving
+            && !self.myself().has_open_offers
+            && self.is_from_later_master(sender, beat)
+        {
+            self.slots.replaced_at = Some(self.clock);
+            self.todo.update_state = true;
+        }
     }
 
     /// Ends that wait. It is twice as long as others, because the successor may have to rejoin the cluster first.

@@ -255,6 +255,7 @@ impl Cluster {
                 self.note_keys_gone(sender, header.config_epoch);
             }
         }
+        self.await_doubts_of(sender, beat);
         if self.nodes[sender].has_doubts || self.nodes[sender].has_open_offers {
             self.report_missing_owners(sender);
         }

@@ -237,6 +237,13 @@ fn a_doubt_yields_to_the_claim_of_a_second_master() {
     check_moves(9_700_090, Options::of_seed(9_700_090));
 }
 
+/// A master did not notice that it had been replaced, because its successor had all its slots in doubt. 9720729 is with `--small`.
+#[test]
+fn a_master_that_has_missed_a_promotion_still_waits_for_the_doubts_of_its_successor() {
+    check_moves(9_710_513, Options::of_seed(9_710_513));
+    check_moves(9_720_729, Options { masters: 3, replicas: 2, ..Options::of_seed(9_720_729) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

@@ -240,3 +240,22 @@ fn a_successor_that_restarts_keeps_the_keys_whatever_epoch_its_failed_predecesso
     net.advance(30_000);
     assert!(net.nodes[SOURCE_REPLICA].serves(slot) && !has_deleted(&net, SOURCE_REPLICA, slot));
 }
+
+#[test]
+fn a_replaced_master_waits_for_a_successor_that_it_has_not_recognized_at_first() {
+    let mut net = Net::cluster(5, 5);
+    let (slots, target) = (Vec::from_iter(net.nodes[0].myself().slots.iter()), net.id(2));
+    slots.iter().for_each(|slot| tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), *slot));
+    net.apart = [[SOURCE_REPLICA, 0]].into();
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    // Node 0 learns of the promotion from a heartbeat that does not name the shard.
+    let sent = net.last_sent[&SOURCE_REPLICA].clone();
+    let Ok(wire::Packet::Full(header, wire::Body::Heartbeat(beat))) = wire::decode(&sent) else {
+        panic!("no heartbeat")
+    };
+    let beat = wire::Body::Heartbeat(wire::Heartbeat { extensions: Vec::new(), ..beat });
+    net.deliver(SOURCE_REPLICA, 0, &wire::encode(&wire::Packet::Full(header, beat)));
+    net.apart.clear();
+    net.advance(2000);
+    assert_writes_last(&mut net, slots[0]);
+}
