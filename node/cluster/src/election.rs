@@ -111,6 +111,11 @@ impl Election {
 }
 
 impl Cluster {
+    /// How long a candidate waits for votes, ms.
+    pub(crate) fn election_timeout(&self) -> u64 {
+        (self.config.node_timeout * 2).max(MIN_ELECTION_MS)
+    }
+
     /// When this node asks for votes next.
     pub(crate) fn election_deadline(&self) -> Option<u64> {
         (self.election.due > self.clock).then_some(self.election.due)
@@ -146,7 +151,7 @@ impl Cluster {
             let obstacle = if self.is_held_as_empty() { Obstacle::Empty } else { Obstacle::OutOfStep };
             return self.stand_back(obstacle, now);
         }
-        let timeout = (self.config.node_timeout * 2).max(MIN_ELECTION_MS);
+        let timeout = self.election_timeout();
         if let Some(started) = self.election.started.filter(|started| now > started + timeout) {
             // Voters that are bound to different candidates, or by different epochs, must all become free first.
             let must_rest = self.rivals().next().is_some() || !self.votes_in_parallel();

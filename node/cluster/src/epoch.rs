@@ -90,7 +90,7 @@ impl Cluster {
         }
         // A collision must not win a master the slots of its successor.
         let holds_back =
-            epoch != 0 && (self.may_be_replaced() || self.same_shard(sender, self.me) && !self.is_ok());
+            epoch != 0 && (self.may_outbid_successor() || self.same_shard(sender, self.me) && !self.is_ok());
         if holds_back || other.id <= myself.id {
             return;
         }

@@ -52,7 +52,8 @@ impl Cluster {
     /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
     pub(crate) fn may_defend_imports(&self) -> bool {
         // A successor no longer counts as a replica, and may have the same epoch.
-        !self.may_be_replaced() && (self.clock >= self.stalled_until + NEWS_MS || self.is_alone_in_shard())
+        !self.may_outbid_successor()
+            && (self.clock >= self.stalled_until + NEWS_MS || self.is_alone_in_shard())
     }
 
     fn is_alone_in_shard(&self) -> bool {

@@ -124,6 +124,8 @@ pub struct Cluster {
     pub(crate) was_absent: bool,
     /// When it last went on after a stall in which it may have been replaced.
     pub(crate) stalled_until: u64,
+    /// Until when a replica that has asked for votes to replace it may win.
+    pub(crate) challenged_until: u64,
     /// When this node last had the data of its master before the present link; 0 if never. It has then made way, in a manual
     /// failover or for its predecessor, or followed that master at another address.
     pub(crate) had_data_at: u64,
@@ -213,6 +215,7 @@ impl Cluster {
             predecessor: None,
             was_absent: true,
             stalled_until: 0,
+            challenged_until: 0,
             had_data_at: 0,
             last_vote_received: None,
             has_live_data: false,

@@ -17,6 +17,12 @@ impl Cluster {
         self.has_replicas() && (is_unsure || self.may_be_stale()) || self.may_lose_slots_to_successor()
     }
 
+    /// Whether a new epoch of this master could outbid a successor, or a replica that is about to become one. It then puts
+    /// off the epochs that no client is waiting for.
+    pub(crate) fn may_outbid_successor(&self) -> bool {
+        self.may_be_replaced() || self.clock < self.challenged_until
+    }
+
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have
     /// reconnected to it: their process has ended, or they have been away for too long. The bus may not have noticed yet that
     /// one `is_replicating` again.

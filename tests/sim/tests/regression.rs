@@ -244,6 +244,12 @@ fn a_master_that_has_missed_a_promotion_still_waits_for_the_doubts_of_its_succes
     check_moves(9_720_729, Options { masters: 3, replicas: 2, ..Options::of_seed(9_720_729) });
 }
 
+/// With `--small`. A restarted master took a new epoch for an old import, just after its replica had won an election.
+#[test]
+fn an_import_is_not_defended_during_an_election() {
+    check_moves(9_731_840, Options { masters: 3, replicas: 1, ..Options::of_seed(9_731_840) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

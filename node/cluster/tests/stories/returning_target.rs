@@ -93,3 +93,27 @@ fn it_does_not_take_a_slot_that_the_source_serves_again() {
     net.advance(10_000);
     assert!(is_served_by(&net, slot, 0) && !has_deleted(&net, 0, slot));
 }
+
+#[test]
+fn it_does_not_defend_an_import_while_its_replica_may_have_won_an_election() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], [own]) = (first_slot(&net, 0), first_slot(&net, TARGET));
+    net.silent.insert(TARGET);
+    let source = net.id(0);
+    net.with(TARGET, |node, now| node.take_granted_slots(&[slot], source, None, now));
+    net.with(0, |node, _| node.raise_current_epoch(100));
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1000);
+    let late_claim = net.last_sent[&0].clone();
+    // The target hears the request for votes, but not yet the result.
+    net.mute.insert(TARGET_REPLICA);
+    net.ok(TARGET_REPLICA, "failover force");
+    let request = net.last_sent[&TARGET_REPLICA].clone();
+    net.mute.clear();
+    (0..5).for_each(|voter| net.deliver(TARGET_REPLICA, voter, &request));
+    assert!(net.nodes[TARGET_REPLICA].serves(own));
+    net.deliver(0, TARGET, &late_claim);
+    net.silent.clear();
+    net.advance(10_000);
+    assert!(is_served_by(&net, own, TARGET_REPLICA));
+}
