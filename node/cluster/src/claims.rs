@@ -87,9 +87,6 @@ impl Cluster {
         let is_awaited = self.slots.outranked.is_some_and(|(id, _)| id == row.id);
         let is_replaced =
             !self.slots.not_claimed.is_empty() && is_shard_known && !is_awaited && self.has_successor(row);
-        // The doubts of a replica end with those of its master. They last if it has not heard its master since the start.
-        let master = &self.nodes[my_master];
-        let has_doubts = my_master == self.me || master.has_doubts || master.offset_received == 0;
         // The keys of an import are with its source, or with a master that has replaced it.
         let stands_for = |source: NodeIndex| {
             source == claimer || self.same_shard(source, claimer) && epoch > self.nodes[source].config_epoch
@@ -102,7 +99,7 @@ impl Cluster {
         let is_outdated = |slot: Slot| {
             is_replaced
                 && self.slots.not_claimed.contains(slot)
-                && (has_doubts && self.is_in_doubt(slot) && !self.follows_grant(slot, claimer, epoch)
+                && (self.is_still_in_doubt(slot) && !self.follows_grant(slot, claimer, epoch)
                     || is_from_other(slot))
                 && self.slots.owner(slot) != Some(claimer)
                 || self.precedes_request(slot, claimer, epoch)
@@ -138,8 +135,8 @@ impl Cluster {
     ) {
         let owner = self.slots.owner(slot);
         if owner == Some(claimer) {
-            // A master that this node has replaced does not know how its move has ended either.
-            if !(self.myself().is_master() && self.is_in_doubt(slot) && epoch < self.myself().config_epoch) {
+            // A master that this node or its master has replaced does not know how its move has ended either.
+            if !(self.is_still_in_doubt(slot) && epoch < self.node_epoch(self.me)) {
                 self.slots.not_claimed.remove(slot);
                 self.slots.without_keys.remove(slot);
             }
@@ -182,6 +179,9 @@ impl Cluster {
         let is_move =
             kept_keys || self.is_offered(slot) || owner.is_some_and(|owner| !self.same_shard(owner, claimer));
         self.importing_source_changed(claimer, slot);
+        if owner == Some(my_master) && self.has_ended_import_early(claimer, slot) {
+            self.slots.importing.insert(slot, claimer);
+        }
         self.slots.rebind(&mut self.nodes, slot, claimer);
         self.todo.update_state = true;
         if is_ours || is_move { self.save_later(is_ours) } else { self.save_news_of(claimer) }
@@ -286,9 +286,11 @@ impl Cluster {
                 }
             }
         }
-        // The source may have given the slot to a master that had none, and has failed since.
-        let may_take =
-            || self.is_ok() && self.myself().is_master() && !self.nodes().any(|node| self.is_missing(node));
+        // The source may have lost the slot to a master that had none, or to its own replica, which has failed since.
+        let is_source = |node| self.slots.importing.values().any(|source| *source == node);
+        let may_have_it =
+            |node: &Node| self.is_missing(node) || node.is_failed() && node.master.is_some_and(is_source);
+        let may_take = || self.is_ok() && self.myself().is_master() && !self.nodes().any(may_have_it);
         let Some(heard) = self.oldest_contact().filter(|_| may_take()) else { return };
         for (slot, since) in self.slots.abandoned_imports.clone() {
             if heard > since {

@@ -316,6 +316,12 @@ impl Cluster {
         self.slots.not_claimed.contains(slot) && self.slots.owner(slot).is_none_or(is_ours)
     }
 
+    /// The same, but the doubts of a replica end with those of its master. They last if it has not heard that since the start.
+    pub(crate) fn is_still_in_doubt(&self, slot: Slot) -> bool {
+        let master = &self.nodes[self.my_master()];
+        (master.is_myself() || master.has_doubts || master.offset_received == 0) && self.is_in_doubt(slot)
+    }
+
     /// Called after the claims of a heartbeat. A master without doubts has deleted the keys of the slots that it has stopped
     /// claiming, so its replica lacks them too. Their new owner may be unknown here, because it is granting them already.
     pub(crate) fn note_keys_gone(&mut self, sender: NodeIndex, epoch: u64) {

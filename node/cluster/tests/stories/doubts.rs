@@ -259,3 +259,44 @@ fn a_replaced_master_waits_for_a_successor_that_it_has_not_recognized_at_first()
     net.advance(2000);
     assert_writes_last(&mut net, slots[0]);
 }
+
+#[test]
+fn an_import_does_not_end_while_a_replica_of_its_source_is_down_and_may_have_been_promoted() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], source, target) = (first_slot(&net, 0), net.id(0), net.id(3));
+    net.ok(2, &format!("setslot {slot} importing {source}"));
+    // The source stays a master, because its successor has a slot in doubt.
+    let kept = net.nodes[0].myself().slots.iter().last().unwrap();
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), kept);
+    net.apart = [[2, SOURCE_REPLICA]].into();
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.kill(SOURCE_REPLICA);
+    net.apart.clear();
+    net.advance(10_000);
+    net.restart(SOURCE_REPLICA);
+    net.advance(30_000);
+    assert!(is_served_by(&net, slot, SOURCE_REPLICA) && !has_deleted(&net, SOURCE_REPLICA, slot));
+}
+
+#[test]
+fn a_late_heartbeat_of_its_former_master_does_not_end_the_doubt_of_a_replica() {
+    const SECOND: usize = 10;
+    let mut net = Net::cluster(5, 10);
+    let ([slot], target) = (first_slot(&net, 0), net.id(2));
+    let late = net.last_sent[&0].clone();
+    [SOURCE_REPLICA, SECOND]
+        .into_iter()
+        .for_each(|node| tell(&mut net, node, MoveNote::Granted(target), slot));
+    net.with(0, |node, now| {
+        node.prepare_grant(&SlotSet::from_iter([slot]), now);
+        assert!(node.grant_slots(&[slot], target, now));
+    });
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.advance(1000);
+    tell(&mut net, SECOND, MoveNote::Doubted, slot);
+    net.deliver(0, SECOND, &late);
+    net.advance(2500);
+    net.ok(SECOND, "failover takeover");
+    net.advance(30_000);
+    assert!(is_served_by(&net, slot, SECOND));
+}

@@ -1,7 +1,7 @@
 //! The end of a migration in a cluster with Redis or Valkey nodes.
 
 use base::Slot;
-use cluster::{Cluster, Config, MoveNote, Stored};
+use cluster::{Cluster, Config, MoveNote, SetSlot, Stored};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -93,4 +93,18 @@ fn a_stall_only_delays_the_defence_against_a_source_that_was_not_heard() {
     net.advance(15_000);
     assert!(net.nodes[TARGET].myself().config_epoch > net.nodes[0].myself().config_epoch);
     assert!(net.nodes[TARGET].serves(slot));
+}
+
+#[test]
+fn the_replica_of_such_a_target_imports_again_if_that_fails_before_it_takes_the_slot() {
+    const REPLICA: usize = 5;
+    let (mut net, _) = mixed();
+    let ([slot], source, target) = (first_slot(&net, 2), net.id(2), net.id(0));
+    for action in [SetSlot::Importing(source), SetSlot::Node(target)] {
+        net.with(REPLICA, |node, now| node.set_slot(slot, action, 1, true, now).unwrap());
+    }
+    net.ok(2, &format!("setslot {slot} migrating {target}"));
+    net.silent.insert(0);
+    net.advance(10_000);
+    assert!(net.nodes[REPLICA].myself().is_master() && net.nodes[REPLICA].importing_from(slot).is_some());
 }
