@@ -95,9 +95,10 @@ impl Cluster {
     }
 
     /// Whether `claimer` has taken `slot` since it came into doubt. It may seem to have been replaced, because its shard has
-    /// two masters. The predecessor of this node has only kept the slot, and may have lost the keys.
+    /// two masters. The source or the predecessor of this node may only have kept the slot, and then lost the keys.
     pub(crate) fn follows_grant(&self, slot: Slot, claimer: NodeIndex, epoch: u64) -> bool {
-        let is_newer = self.slots.requests.get(&slot).is_some_and(|(_, floor)| epoch > *floor)
+        let request = self.slots.requests.get(&slot).filter(|_| !self.same_shard(claimer, self.me));
+        let is_newer = request.is_some_and(|(_, floor)| epoch > *floor)
             || self.slots.owner(slot).is_some_and(|owner| epoch > self.nodes[owner].config_epoch);
         is_newer && self.predecessor.is_none_or(|(id, _)| id != self.nodes[claimer].id)
     }
@@ -358,8 +359,10 @@ impl Cluster {
         self.myself().is_master() && !doubted.is_empty() && doubted.iter().any(|slot| self.is_in_doubt(slot))
     }
 
-    /// Called when this node joins another shard, which does not have the keys of the slots in doubt.
+    /// Called when this node joins another shard, which does not have the keys of the slots in doubt, and has not granted any.
     pub(crate) fn forget_doubts(&mut self) {
+        self.slots.grants.clear();
+        self.slots.requests.clear();
         let is_owned = |slot: &Slot| self.slots.owner(*slot).is_some();
         self.slots.not_claimed = self.slots.not_claimed.iter().filter(is_owned).collect();
     }

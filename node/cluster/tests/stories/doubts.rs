@@ -300,3 +300,33 @@ fn a_late_heartbeat_of_its_former_master_does_not_end_the_doubt_of_a_replica() {
     net.advance(30_000);
     assert!(is_served_by(&net, slot, SECOND));
 }
+
+#[test]
+fn a_successor_that_restarts_keeps_the_keys_although_a_late_claim_of_its_new_replica_arrives() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], target, floor) = (first_slot(&net, 0), net.id(2), net.nodes[2].myself().config_epoch);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Requested(target, floor), slot);
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.with(0, |node, now| node.prepare_grant(&SlotSet::from_iter([slot]), now));
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1000);
+    let late = net.last_sent[&0].clone();
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.advance(1000);
+    net.kill(SOURCE_REPLICA);
+    net.restart(SOURCE_REPLICA);
+    net.deliver_on_new_link(SOURCE_REPLICA, &late);
+    assert!(net.nodes[SOURCE_REPLICA].slots_in_doubt() == [slot] && !has_deleted(&net, SOURCE_REPLICA, slot));
+}
+
+#[test]
+fn a_replica_leaves_the_grants_of_its_shard_behind() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], target) = (first_slot(&net, 0), net.id(2));
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.ok(SOURCE_REPLICA, &format!("replicate {target}"));
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.advance(500);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    assert!(net.nodes[SOURCE_REPLICA].serves(slot));
+}
