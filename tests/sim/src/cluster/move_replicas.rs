@@ -1,7 +1,7 @@
 //! What the replicas get of slot migrations: the keys, the open slots and the notes of their master.
 
 use base::{NodeId, Slot};
-use cluster::{Cluster, MoveNote, SlotSet};
+use cluster::{Cluster, MoveNote, Node, SlotSet};
 
 use crate::moves::NOT_AWAITED;
 use crate::world::World;
@@ -60,7 +60,8 @@ impl World {
                 node.master.and_then(|master| brain.node(master)).is_some_and(|master| master.is_myself())
             })
         };
-        if attached.iter().filter(|j| is_replica(j)).count() < brain.electable_replicas(|_| false) {
+        let is_replicating = |node: &Node| attached.contains(&self.by_id[&node.id]);
+        if attached.iter().filter(|j| is_replica(j)).count() < brain.electable_replicas(is_replicating) {
             return false;
         }
         for j in (0..self.nodes.len()).filter(|j| *j != i && !attached.contains(j)) {
