@@ -432,9 +432,11 @@ impl Cluster {
         }
         // A second master of the shard or its successor has the keys of what it has granted, and gets the time to claim them.
         let mut owners = slots.iter().filter_map(|slot| Some(&self.nodes[self.slots.owner(*slot)?]));
-        let is_last_resort = owners.any(|owner| owner.is_master() && !owner.is_failed())
-            || slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
-        if is_last_resort && !self.has_heard_all_for(0, 2 * self.config.manual_failover_timeout) {
+        let lacks_keys = slots.iter().any(|slot| self.slots.without_keys.contains(*slot));
+        let is_last_resort = lacks_keys || owners.any(|owner| owner.is_master() && !owner.is_failed());
+        // So does any master with doubts, whose own wait may have begun later. It may lack the keys too, so there is a limit.
+        let pauses = if lacks_keys && self.nodes().any(|node| self.may_reclaim(node)) { 6 } else { 2 };
+        if is_last_resort && !self.has_heard_all_for(0, pauses * self.config.manual_failover_timeout) {
             return;
         }
         for &slot in &slots {

@@ -13,14 +13,19 @@ impl Cluster {
     /// Whether this master cannot rule out that a replica has taken its place. Its keys may be outdated then, and the new
     /// epoch of a migration would take slots from that replica, or lose the keys when the replica claims them.
     pub fn may_be_replaced(&self) -> bool {
-        let is_unsure = !matches!(self.state(), State::Ok | State::Fail(DownReason::SlotsUncovered));
-        self.has_replicas() && (is_unsure || self.may_be_stale()) || self.may_lose_slots_to_successor()
+        self.has_replicas() && (self.is_unsure() || self.may_be_stale()) || self.may_lose_slots_to_successor()
+    }
+
+    fn is_unsure(&self) -> bool {
+        !matches!(self.state(), State::Ok | State::Fail(DownReason::SlotsUncovered))
     }
 
     /// Whether a new epoch of this master could outbid a successor, or a replica that is about to become one. It then puts
     /// off the epochs that no client is waiting for.
     pub(crate) fn may_outbid_successor(&self) -> bool {
-        self.may_be_replaced() || self.clock < self.challenged_until
+        // Its predecessor may have become its replica, and replaced it, without being heard.
+        let is_unaware = self.predecessor.is_some() && self.is_unsure();
+        self.may_be_replaced() || is_unaware || self.clock < self.challenged_until
     }
 
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have

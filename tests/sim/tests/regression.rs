@@ -259,6 +259,15 @@ fn a_failover_does_not_separate_a_moving_slot_from_its_keys() {
     }
 }
 
+/// With `--small`. 9760736: a successor without the keys was quicker than the one that had them. 97253207: a master in a
+/// minority took a new epoch, because it knew of no replica.
+#[test]
+fn an_outdated_master_gives_way() {
+    for (seed, masters, replicas) in [(9_760_736, 3, 1), (97_253_207, 5, 1)] {
+        check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
+    }
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

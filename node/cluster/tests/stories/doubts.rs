@@ -330,3 +330,25 @@ fn a_replica_leaves_the_grants_of_its_shard_behind() {
     net.ok(SOURCE_REPLICA, "failover takeover");
     assert!(net.nodes[SOURCE_REPLICA].serves(slot));
 }
+
+#[test]
+fn a_successor_without_the_keys_lets_another_shard_with_doubts_claim_first() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], next) = (first_slot(&net, 0), net.id(3));
+    net.kill(SOURCE_REPLICA);
+    grant_and_take(&mut net, &[slot], 0, 2);
+    net.with(0, |node, now| node.end_grant(&[slot], now));
+    // The new owner cannot reclaim the slot until it has heard all nodes.
+    net.apart = [[2, BYSTANDER]].into();
+    net.with(2, |node, now| assert!(node.grant_slots(&[slot], next, now)));
+    net.advance(1000);
+    net.restart(SOURCE_REPLICA);
+    net.advance(500);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    net.advance(8000);
+    assert_eq!(net.nodes[SOURCE_REPLICA].slots_in_doubt(), [slot]);
+    net.apart.clear();
+    net.reset_links(2);
+    net.advance(20_000);
+    assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
+}

@@ -117,3 +117,28 @@ fn it_does_not_defend_an_import_while_its_replica_may_have_won_an_election() {
     net.advance(10_000);
     assert!(is_served_by(&net, own, TARGET_REPLICA));
 }
+
+#[test]
+fn it_does_not_defend_an_import_in_a_minority_although_it_knows_of_no_replica() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], [own], source) = (first_slot(&net, 0), first_slot(&net, TARGET), net.id(0));
+    // It never hears that its predecessor has become its replica.
+    net.apart = [[TARGET, TARGET_REPLICA]].into();
+    net.ok(TARGET_REPLICA, "failover takeover");
+    net.advance(1500);
+    net.silent.insert(TARGET_REPLICA);
+    net.with(TARGET_REPLICA, |node, now| node.take_granted_slots(&[slot], source, None, now));
+    net.advance(6000);
+    assert!(net.nodes[TARGET].serves(own));
+    // After a restart, its successor would not outbid it.
+    net.kill(TARGET);
+    net.restart(TARGET);
+    net.with(0, |node, _| node.raise_current_epoch(100));
+    net.command(0, "bumpepoch").unwrap();
+    net.advance(1000);
+    let late_claim = net.last_sent[&0].clone();
+    net.deliver_on_new_link(TARGET_REPLICA, &late_claim);
+    (net.apart, net.silent) = Default::default();
+    net.advance(10_000);
+    assert!(is_served_by(&net, own, TARGET));
+}
