@@ -159,6 +159,8 @@ impl Cluster {
         let kept_keys = self.myself().is_master() && self.is_in_doubt(slot) && !self.is_arriving(slot);
         if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
             self.keep_open(slot, claimer);
+        } else if owner == Some(self.me) && self.may_be_claimed_unasked(slot, claimer) {
+            self.effects.push_back(Effect::ReportKeys { to: self.nodes[claimer].id, slot });
         } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
             taken.is_unasked |= owner == Some(self.me) && !self.is_granted_within_shard(slot);
@@ -179,9 +181,6 @@ impl Cluster {
         let is_move =
             kept_keys || self.is_offered(slot) || owner.is_some_and(|owner| !self.same_shard(owner, claimer));
         self.importing_source_changed(claimer, slot);
-        if owner == Some(my_master) && self.has_ended_import_early(claimer, slot) {
-            self.slots.importing.insert(slot, claimer);
-        }
         self.slots.rebind(&mut self.nodes, slot, claimer);
         self.todo.update_state = true;
         if is_ours || is_move { self.save_later(is_ours) } else { self.save_news_of(claimer) }

@@ -49,15 +49,6 @@ impl Cluster {
             && !self.same_shard(claimer, self.me)
     }
 
-    /// Whether this replica has had a SETSLOT NODE that its master may never have run, because `claimer` still has `slot`. With
-    /// a Valkey master it has no [offer](crate::offers), so only the open import can show that it has the keys.
-    pub(crate) fn has_ended_import_early(&self, claimer: NodeIndex, slot: Slot) -> bool {
-        self.myself().is_replica()
-            && !self.nodes[self.my_master()].is_ringmaster
-            && self.migrating_to(slot).is_none()
-            && self.is_unaware_of_import(claimer, slot)
-    }
-
     /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
     pub(crate) fn may_defend_imports(&self) -> bool {
         // A successor no longer counts as a replica, and may have the same epoch.

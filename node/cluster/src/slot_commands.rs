@@ -225,6 +225,7 @@ impl Cluster {
                 Some(other) => self.cancel_split_move(slot, other),
                 None => self.close_slot(slot),
             },
+            SetSlot::Node(id) if self.awaits_claim_of_master(slot, id) => {}
             SetSlot::Node(id) => {
                 let owner = find(self, id);
                 self.assign_slot(slot, owner, keys_in_slot, now);
@@ -258,6 +259,14 @@ impl Cluster {
             SetSlot::Node(id) if is_former_master(id) => SetSlot::Node(self.nodes[self.my_master()].id),
             action => action,
         }
+    }
+
+    /// Whether this replica keeps importing `slot` until it hears the claim of its master, the node `id`, which may fail before
+    /// it runs SETSLOT NODE. With a Valkey master there is no [offer](crate::offers) to show that this node has the keys.
+    fn awaits_claim_of_master(&self, slot: Slot, id: NodeId) -> bool {
+        let master = self.myself().master.map(|master| &self.nodes[master]);
+        master.is_some_and(|master| master.id == id && !master.is_ringmaster)
+            && self.importing_from(slot).is_some()
     }
 
     /// SETSLOT NODE: finishes a migration, on the source or the target.

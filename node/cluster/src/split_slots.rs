@@ -6,12 +6,14 @@
 //! So STABLE asks the other node whether it has keys of the slot. Until it has none, the owner *collects* them, and serves
 //! only reads of those that it has. The slot stays migrating to the other node. That is all that replicas and `nodes.conf`
 //! need to know, and it makes a tool that was interrupted repair the slot again.
+//!
+//! Redis and Valkey do not ask. If such a target claims the slot, the source keeps the keys that it still has.
 
 use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::effects::Effect;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::slot_commands::SetSlot;
 use crate::slot_set::SlotSet;
 use crate::state::Cluster;
@@ -35,6 +37,11 @@ pub(crate) struct Split {
     is_answered: bool,
 }
 
+/// Whether `node` asks and answers the question.
+fn knows_splits(node: &Node) -> bool {
+    node.sibling || node.revision >= revision::SPLIT_SLOTS
+}
+
 impl Cluster {
     /// The node that STABLE must ask about `slot`. The operator gives up the keys of one that is unreachable.
     pub fn other_holder(&self, slot: Slot, keys_in_slot: u64) -> Option<NodeIndex> {
@@ -43,7 +50,7 @@ impl Cluster {
             false => self.slots.owner(slot).filter(|_| keys_in_slot > 0),
         }?;
         let node = &self.nodes[other];
-        let answers = (node.sibling || node.revision >= revision::SPLIT_SLOTS) && !node.is_unreachable();
+        let answers = knows_splits(node) && !node.is_unreachable();
         (self.myself().is_master() && node.is_master() && answers).then_some(other)
     }
 
@@ -126,7 +133,15 @@ impl Cluster {
         if has_keys && self.slots.owner(slot) == Some(to) && !self.same_shard(to, self.me) {
             self.keep_open(slot, to);
         }
-        if has_keys || self.may_be_replaced() {
+        if !knows_splits(&self.nodes[to]) {
+            if has_keys {
+                self.log_warning(format!(
+                    "Node {} has taken slot {slot} while some of its keys are still here. \
+                     redis-cli --cluster fix moves them.",
+                    self.nodes[to].label()
+                ));
+            }
+        } else if has_keys || self.may_be_replaced() {
             self.slots.collectors.insert(slot, to);
             self.send_about(slot, to, kind::HAS_KEYS);
         } else {
@@ -183,6 +198,13 @@ impl Cluster {
     /// Whether `claimer` takes `slot` in order to collect its keys, so that this node must not delete them.
     pub(crate) fn is_claimed_to_collect(&self, slot: Slot, claimer: NodeIndex) -> bool {
         self.slots.collectors.get(&slot) == Some(&claimer) && self.migrating_to(slot) == Some(claimer)
+    }
+
+    /// Whether `claimer` is the target of `slot`, and would not have asked for its keys.
+    pub(crate) fn may_be_claimed_unasked(&self, slot: Slot, claimer: NodeIndex) -> bool {
+        self.migrating_to(slot) == Some(claimer)
+            && !knows_splits(&self.nodes[claimer])
+            && !self.same_shard(claimer, self.me)
     }
 
     fn send_about(&mut self, slot: Slot, to: NodeIndex, kind: u8) {

@@ -4,7 +4,7 @@ use std::thread;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use crate::nodes::{address, ask, attach, manage};
+use crate::nodes::{Implementation, address, all_agree, ask, attach, cluster, manage};
 use crate::one_server::{Server, expect};
 
 /// The slot of `{b}`, on its way from the first core of a server to another process.
@@ -187,4 +187,28 @@ fn an_ask_from_before_stable_creates_no_key_on_the_target() {
         expect(&mut target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from};ASKING"), "+OK");
         target.line("INCR {b}new") == Value::Integer(1)
     });
+}
+
+#[test]
+fn a_source_keeps_its_keys_when_the_repair_makes_a_redis_target_the_owner() {
+    let (masters, _) = cluster([Implementation::Ours, Implementation::Redis, Implementation::Ours], &[]);
+    let (source, target) = (&masters[0], &masters[1]);
+    let [from, to] = [source, target].map(|node| ask(node, "CLUSTER MYID"));
+    Client::connect(source.port).lines((0..5).map(|i| format!("SET {{b}}{i} 100")));
+    assert_eq!(ask(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}")), "OK");
+    assert_eq!(ask(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}")), "OK");
+    for i in 0..3 {
+        assert_eq!(ask(source, &format!("MIGRATE 127.0.0.1 {} {{b}}{i} 0 30000", target.port)), "OK");
+    }
+    // The tool begins like this, and the claim can reach the source before its next command does.
+    Client::connect(target.port).lines(
+        ["SETSLOT 3300 STABLE", "DELSLOTS 3300", "ADDSLOTS 3300", "BUMPEPOCH"]
+            .map(|words| format!("CLUSTER {words}")),
+    );
+    wait_until("the source has heard the claim", || ask(source, "GET {b}4").starts_with("MOVED"));
+    expect(&mut Client::connect(source.port), "CLUSTER COUNTKEYSINSLOT 3300", ":2");
+    all_agree(&Vec::from_iter(&masters));
+    manage(&["fix", &address(source)]).expect("it is repaired");
+    wait_until("no slot is open", || manage(&["check", &address(source)]).is_ok());
+    expect(&mut Client::connect(target.port), "EXISTS {b}0 {b}1 {b}2 {b}3 {b}4", ":5");
 }

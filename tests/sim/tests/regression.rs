@@ -250,11 +250,13 @@ fn an_import_is_not_defended_during_an_election() {
     check_moves(9_731_840, Options { masters: 3, replicas: 1, ..Options::of_seed(9_731_840) });
 }
 
-/// With `--small`. 9734331: a Valkey target failed between the SETSLOT NODE of its replica and its own. 9735315: an importer took
+/// With `--small`. 9734331, 9822103: a Valkey target failed between the SETSLOT NODE of its replica and its own. 9735315: an importer took
 /// the slot of a successor that it knew as a failed replica. 9736121: a late heartbeat made a replica forget a doubt.
 #[test]
 fn a_failover_does_not_separate_a_moving_slot_from_its_keys() {
-    for (seed, masters, replicas) in [(9_734_331, 5, 1), (9_735_315, 5, 1), (9_736_121, 3, 2)] {
+    for (seed, masters, replicas) in
+        [(9_734_331, 5, 1), (9_822_103, 5, 1), (9_735_315, 5, 1), (9_736_121, 3, 2)]
+    {
         check_moves(seed, Options { masters, replicas, ..Options::of_seed(seed) });
     }
 }
