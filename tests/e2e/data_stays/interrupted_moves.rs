@@ -4,7 +4,7 @@ use std::thread;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, address, all_agree, ask, attach, cluster, manage};
+use crate::nodes::{Implementation, address, ask, attach, cluster, manage};
 use crate::one_server::{Server, expect};
 
 /// The slot of `{b}`, on its way from the first core of a server to another process.
@@ -205,9 +205,12 @@ fn a_source_keeps_its_keys_when_the_repair_makes_a_redis_target_the_owner() {
         ["SETSLOT 3300 STABLE", "DELSLOTS 3300", "ADDSLOTS 3300", "BUMPEPOCH"]
             .map(|words| format!("CLUSTER {words}")),
     );
-    wait_until("the source has heard the claim", || ask(source, "GET {b}4").starts_with("MOVED"));
+    for node in [source, &masters[2]] {
+        wait_until("it has heard the claim", || {
+            ask(node, "GET {b}4") == format!("MOVED 3300 {}", address(target))
+        });
+    }
     expect(&mut Client::connect(source.port), "CLUSTER COUNTKEYSINSLOT 3300", ":2");
-    all_agree(&Vec::from_iter(&masters));
     manage(&["fix", &address(source)]).expect("it is repaired");
     wait_until("no slot is open", || manage(&["check", &address(source)]).is_ok());
     expect(&mut Client::connect(target.port), "EXISTS {b}0 {b}1 {b}2 {b}3 {b}4", ":5");
