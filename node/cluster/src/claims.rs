@@ -26,6 +26,8 @@ struct Taken {
     contested: bool,
     /// Whether it has taken a slot of this node that was not on its way within the shard.
     is_unasked: bool,
+    /// Whether this node has yet to count the keys that it still has of a slot (see `split_slots`).
+    may_have_keys: bool,
 }
 
 impl Cluster {
@@ -160,10 +162,14 @@ impl Cluster {
         if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
             self.keep_open(slot, claimer);
         } else if owner == Some(self.me) && self.may_be_claimed_unasked(slot, claimer) {
+            taken.may_have_keys = true;
             self.effects.push_back(Effect::ReportKeys { to: self.nodes[claimer].id, slot });
         } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
             taken.is_unasked |= owner == Some(self.me) && !self.is_granted_within_shard(slot);
+            if owner == Some(self.me) {
+                self.note_missed_loss(slot, claimer);
+            }
         }
         if owner == Some(my_master) {
             taken.from_my_master += 1;
@@ -369,27 +375,8 @@ impl Cluster {
         let claimed_count = slots_of(claimed).count();
         let emptied = taken.from_my_master > 0 && self.nodes[my_master].slots.is_empty()
             || self.is_overtaken(claimer, epoch);
-        if emptied {
-            // A replaced master would be overtaken later, and lose what it has imported as an empty master meanwhile.
-            let has_overtaken = |node: &NodeIndex| self.is_overtaken(*node, self.nodes[*node].config_epoch);
-            let successor = self.newer_master().filter(|_| !self.same_shard(claimer, self.me));
-            let claimer = successor.filter(has_overtaken).unwrap_or(claimer);
-            let same_shard = self.same_shard(claimer, self.me);
-            let label = self.nodes[claimer].label();
-            let shard = self.nodes[claimer].shard_id;
-            if same_shard || self.may_follow_slots(claimer) {
-                self.log_notice(format!(
-                    "Configuration change detected. Reconfiguring myself as a replica of node {label} in shard {shard}"
-                ));
-                // Within the shard, the replication history is shared, so migrations continue and a partial
-                // synchronisation is enough.
-                return self.become_replica_of(claimer, !same_shard);
-            }
-            if self.myself().is_master() && claimed_count >= taken.from_my_master {
-                self.log_notice(format!(
-                    "My last slot was migrated to node {label} in shard {shard}. I am now an empty primary."
-                ));
-            }
+        if emptied && !taken.may_have_keys {
+            self.follow_last_slot(claimer, claimed_count >= taken.from_my_master);
         }
         // Only its master changes the keys of a replica, whatever an old file has said about its slots.
         if !taken.from_me.is_empty() && self.myself().is_master() {
@@ -398,6 +385,29 @@ impl Cluster {
                 self.tell_replicas(MoveNote::Lost, taken.from_me.iter().copied());
             }
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
+        }
+    }
+
+    /// Called when this shard's master has no slots left: follows `claimer` if that is allowed.
+    pub(crate) fn follow_last_slot(&mut self, claimer: NodeIndex, has_migrated: bool) {
+        // A replaced master would be overtaken later, and lose what it has imported as an empty master meanwhile.
+        let has_overtaken = |node: &NodeIndex| self.is_overtaken(*node, self.nodes[*node].config_epoch);
+        let successor = self.newer_master().filter(|_| !self.same_shard(claimer, self.me));
+        let claimer = successor.filter(has_overtaken).unwrap_or(claimer);
+        let same_shard = self.same_shard(claimer, self.me);
+        let label = self.nodes[claimer].label();
+        let shard = self.nodes[claimer].shard_id;
+        if same_shard || self.may_follow_slots(claimer) {
+            self.log_notice(format!(
+                "Configuration change detected. Reconfiguring myself as a replica of node {label} in shard {shard}"
+            ));
+            // Within the shard, the replication history is shared, so migrations continue and a partial
+            // synchronisation is enough.
+            self.become_replica_of(claimer, !same_shard);
+        } else if self.myself().is_master() && has_migrated {
+            self.log_notice(format!(
+                "My last slot was migrated to node {label} in shard {shard}. I am now an empty primary."
+            ));
         }
     }
 

@@ -87,7 +87,8 @@ impl Cluster {
         let Some((by, floor)) = self.slots.requests.get(&slot) else { return false };
         let is_successor = self.same_shard(claimer, self.me)
             || self.nodes.find(*by).is_some_and(|by| by != claimer && self.same_shard(by, claimer));
-        let precedes = epoch <= *floor && !is_successor && (self.is_granted(slot) || self.is_in_doubt(slot));
+        let precedes =
+            epoch <= *floor && !is_successor && (self.is_granted(slot) || self.is_still_in_doubt(slot));
         if precedes {
             probe::mark(Mark::ClaimPrecedesRequest);
         }

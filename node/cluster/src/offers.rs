@@ -205,14 +205,24 @@ impl Cluster {
         self.slots.replaced_at.is_some() && self.myself().serves_slots()
     }
 
-    /// Begins that wait if `sender` is a later master with doubts. This one may have missed its promotion, and which slots are
-    /// in doubt is not on the bus.
+    /// Called when `claimer` takes `slot` from this master. If that has happened in its absence, it has probably been replaced,
+    /// although its successor may have given all slots away since.
+    pub(crate) fn note_missed_loss(&mut self, slot: Slot, claimer: NodeIndex) {
+        let is_expected =
+            self.is_granted(slot) || self.migrating_to(slot).is_some() || self.nodes[claimer].sibling;
+        if self.is_unsure() && !is_expected {
+            self.slots.outdated_until = self.clock + 2 * self.config.manual_failover_timeout;
+        }
+    }
+
+    /// Begins that wait if `sender` has doubts, and is a later master or may have got slots from one. This one may have missed
+    /// its promotion, and which slots are in doubt is not on the bus.
     pub(crate) fn await_doubts_of(&mut self, sender: NodeIndex, beat: &Heartbeat) {
         let is_serving = self.myself().serves_slots() && self.slots.replaced_at.is_none();
         if self.nodes[sender].has_doubts
             && is_serving
             && !self.myself().has_open_offers
-            && self.is_from_later_master(sender, beat)
+            && (self.is_from_later_master(sender, beat) || self.clock < self.slots.outdated_until)
         {
             self.slots.replaced_at = Some(self.clock);
             self.todo.update_state = true;
@@ -224,7 +234,10 @@ impl Cluster {
         let patience = 2 * self.config.manual_failover_timeout;
         let has_waited = self.slots.replaced_at.is_some_and(|since| self.has_heard_all_for(since, patience));
         // No doubt lapses while this node has open offers, and it takes those only after the wait.
-        if has_waited && (self.myself().has_open_offers || !self.has_successor_with_doubts()) {
+        // The successor may have passed a slot on to another shard, which has it in doubt now.
+        let has_doubts = |node: &Node| node.has_doubts && !node.is_failed();
+        let is_open = self.has_successor_with_doubts() || self.nodes().any(has_doubts);
+        if has_waited && (self.myself().has_open_offers || !is_open) {
             self.slots.replaced_at = None;
         }
     }

@@ -71,6 +71,8 @@ pub(crate) struct Slots {
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// When this master has learned that it was replaced, until its successor can have no offers left.
     pub(crate) replaced_at: Option<u64>,
+    /// Until when it takes the doubts of any master as a reason for that wait.
+    pub(crate) outdated_until: u64,
     /// This node or its master has deleted keys that another master of its shard has, so it is no copy of the shard any more.
     pub(crate) has_dropped_shard_keys: bool,
     /// Slots of this node or its master that the target of a migration may claim at any moment.
@@ -101,6 +103,7 @@ impl Slots {
             outranked: None,
             offers: BTreeMap::new(),
             replaced_at: None,
+            outdated_until: 0,
             has_dropped_shard_keys: false,
             abandoned_imports: BTreeMap::new(),
             recent_imports: BTreeMap::new(),

@@ -37,9 +37,14 @@ pub(crate) struct Split {
     is_answered: bool,
 }
 
-/// Whether `node` asks and answers the question.
+/// Whether `node` answers the question.
 fn knows_splits(node: &Node) -> bool {
     node.sibling || node.revision >= revision::SPLIT_SLOTS
+}
+
+/// Whether it also asks before it claims a slot. The nodes that stand for Redis in the simulator only answer.
+fn asks_first(node: &Node) -> bool {
+    node.sibling || node.is_ringmaster && knows_splits(node)
 }
 
 impl Cluster {
@@ -130,18 +135,17 @@ impl Cluster {
     pub fn report_keys(&mut self, to: NodeId, slot: Slot, has_keys: bool, now: u64) {
         // The keys of a node that has been replaced are with its successor.
         let Some(to) = self.nodes.find(to).filter(|_| self.myself().is_master()) else { return };
-        if has_keys && self.slots.owner(slot) == Some(to) && !self.same_shard(to, self.me) {
+        let has_taken = self.slots.owner(slot) == Some(to) && !self.same_shard(to, self.me);
+        if has_keys && has_taken {
             self.keep_open(slot, to);
         }
+        if has_taken && !asks_first(&self.nodes[to]) {
+            self.settle_unasked_claim(slot, to, has_keys);
+        }
         if !knows_splits(&self.nodes[to]) {
-            if has_keys {
-                self.log_warning(format!(
-                    "Node {} has taken slot {slot} while some of its keys are still here. \
-                     redis-cli --cluster fix moves them.",
-                    self.nodes[to].label()
-                ));
-            }
-        } else if has_keys || self.may_be_replaced() {
+            return self.finish(now);
+        }
+        if has_keys || self.may_be_replaced() {
             self.slots.collectors.insert(slot, to);
             self.send_about(slot, to, kind::HAS_KEYS);
         } else {
@@ -203,8 +207,20 @@ impl Cluster {
     /// Whether `claimer` is the target of `slot`, and would not have asked for its keys.
     pub(crate) fn may_be_claimed_unasked(&self, slot: Slot, claimer: NodeIndex) -> bool {
         self.migrating_to(slot) == Some(claimer)
-            && !knows_splits(&self.nodes[claimer])
+            && !asks_first(&self.nodes[claimer])
             && !self.same_shard(claimer, self.me)
+    }
+
+    fn settle_unasked_claim(&mut self, slot: Slot, claimer: NodeIndex, has_keys: bool) {
+        if has_keys {
+            self.log_warning(format!(
+                "Node {} has taken slot {slot} while some of its keys are still here. \
+                 redis-cli --cluster fix moves them.",
+                self.nodes[claimer].label()
+            ));
+        } else if self.myself().slots.is_empty() {
+            self.follow_last_slot(claimer, true);
+        }
     }
 
     fn send_about(&mut self, slot: Slot, to: NodeIndex, kind: u8) {

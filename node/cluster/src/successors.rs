@@ -16,7 +16,8 @@ impl Cluster {
         self.has_replicas() && (self.is_unsure() || self.may_be_stale()) || self.may_lose_slots_to_successor()
     }
 
-    fn is_unsure(&self) -> bool {
+    /// Whether this node has not been in touch with the cluster since its start or a partition.
+    pub(crate) fn is_unsure(&self) -> bool {
         !matches!(self.state(), State::Ok | State::Fail(DownReason::SlotsUncovered))
     }
 

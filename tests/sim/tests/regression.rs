@@ -270,6 +270,18 @@ fn an_outdated_master_gives_way() {
     }
 }
 
+/// With `--small`. A master was down while its slot moved on. It served the slot again, because the new owner had it in doubt.
+#[test]
+fn a_master_that_returns_waits_for_the_doubts_of_other_shards() {
+    check_moves(97_253_479, Options { masters: 5, replicas: 1, ..Options::of_seed(97_253_479) });
+}
+
+/// With `--small`. A replica ignored the owner of a slot for ever, because of a request that its master had forgotten.
+#[test]
+fn a_request_ends_on_a_replica_with_the_doubts_of_its_master() {
+    check_moves(97_152_847, Options { masters: 5, replicas: 1, ..Options::of_seed(97_152_847) });
+}
+
 #[test]
 fn equal_seeds_make_equal_worlds() {
     let run =

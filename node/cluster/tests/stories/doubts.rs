@@ -352,3 +352,35 @@ fn a_successor_without_the_keys_lets_another_shard_with_doubts_claim_first() {
     net.advance(20_000);
     assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot));
 }
+
+#[test]
+fn a_replaced_master_does_not_serve_a_slot_that_has_gone_on_to_a_shard_with_doubts() {
+    for is_replaced in [true, false] {
+        let mut net = Net::cluster(5, 5);
+        let ([slot], next) = (first_slot(&net, 0), net.id(3));
+        net.kill(0);
+        net.advance(4000);
+        // Its successor stays in the shard, or gives all slots away and follows them.
+        let all = Vec::from_iter(net.nodes[SOURCE_REPLICA].myself().slots.iter());
+        let moved = if is_replaced { &all[..1] } else { &all[..] };
+        grant_and_take(&mut net, moved, SOURCE_REPLICA, 2);
+        net.with(SOURCE_REPLICA, |node, now| node.end_grant(moved, now));
+        net.advance(2000);
+        // The new owner cannot reclaim the slot until it has heard all nodes.
+        net.apart = [[2, BYSTANDER]].into();
+        net.with(2, |node, now| {
+            node.note_request(&SlotSet::from_iter([slot]), next, node.myself().config_epoch);
+            assert!(node.grant_slots(&[slot], next, now));
+        });
+        net.advance(1000);
+        net.restart(0);
+        for _ in 0..200 {
+            net.advance(100);
+            assert!(!(net.nodes[0].is_ok() && net.nodes[0].serves(slot)), "{is_replaced}");
+        }
+        net.apart.clear();
+        net.reset_links(2);
+        net.advance(20_000);
+        assert!(is_served_by(&net, slot, 2) && net.nodes.iter().all(Cluster::is_ok), "{is_replaced}");
+    }
+}

@@ -1,7 +1,7 @@
 //! The end of a migration in a cluster with Redis or Valkey nodes.
 
 use base::Slot;
-use cluster::{Cluster, Config, MoveNote, SetSlot, Stored};
+use cluster::{Cluster, Config, Effect, MoveNote, SetSlot, Stored};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -107,4 +107,22 @@ fn the_replica_of_such_a_target_imports_again_if_that_fails_before_it_takes_the_
     net.silent.insert(0);
     net.advance(10_000);
     assert!(net.nodes[REPLICA].myself().is_master() && net.nodes[REPLICA].importing_from(slot).is_some());
+}
+
+#[test]
+fn a_source_follows_its_last_slot_to_such_a_target_only_if_it_has_no_keys_left() {
+    for has_keys in [true, false] {
+        let (mut net, _) = mixed();
+        let slots = Vec::from_iter(net.nodes[1].myself().slots.iter());
+        let (slot, source, target) = (slots[0], net.id(1), net.id(0));
+        grant_and_take(&mut net, &slots[1..], 1, 3);
+        net.with(1, |node, now| node.end_grant(&slots[1..], now));
+        net.ok(1, &format!("setslot {slot} migrating {target}"));
+        net.with(0, |node, now| node.take_slots(&[slot], source, now));
+        assert!(net.seen.contains(&(1, Effect::ReportKeys { to: target, slot })));
+        net.with(1, |node, now| node.report_keys(target, slot, has_keys, now));
+        net.advance(3000);
+        assert_eq!(net.nodes[1].myself().is_master(), has_keys);
+        assert_eq!(net.nodes[1].importing_from(slot).is_some(), has_keys);
+    }
 }
