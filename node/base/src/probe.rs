@@ -471,6 +471,8 @@ marks! {
     AwaitedMemberStays,
     /// A promoted replica deletes the keys of an import that its master did not finish.
     SuccessorDeletesImportedKeys,
+    /// An import is refused because a SETSLOT for one of its slots is waiting for the replicas.
+    ImportMeetsWaitingSetSlot,
     /// `slot-balance` moves slots.
     BalanceMovesSlots,
     /// During a resharding, the cluster state is saved in `nodes.conf.quick`.

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::iter;
 use std::time::Duration;
 
+use base::Slot;
 use base::probe::{self, Mark};
 use cluster::Cluster;
 use commands::{Args, CommandResult, Error, Origin};
@@ -139,6 +140,14 @@ impl Replication {
         let is_step =
             |wait: &Wait| matches!(wait.kind, WaitKind::SetSlot { .. } | WaitKind::EmptySlot { .. });
         self.waits.iter().any(|wait| wait.session == session && is_step(wait))
+    }
+
+    /// The slots for which the replicas have got a SETSLOT that this node has yet to run.
+    pub fn slots_being_set(&self) -> impl Iterator<Item = Slot> {
+        self.waits.iter().filter_map(|wait| match &wait.kind {
+            WaitKind::SetSlot { words, .. } => Slot::new(words.get(1)?.parse().ok()?),
+            _ => None,
+        })
     }
 
     /// Removes the wait of `session` without a reply.

@@ -111,6 +111,11 @@ pub fn begin_import(
     slots: SlotSet,
 ) -> CommandResult {
     core.migration.check_import(&core.cluster, source, &slots)?;
+    // The replicas have opened the slot already. After a failover, they would take the copies of this import for moved keys.
+    if core.replication.slots_being_set().any(|slot| slots.contains(slot)) {
+        probe::mark(Mark::ImportMeetsWaitingSetSlot);
+        return Err(MANUAL_MIGRATION);
+    }
     // Its held packets may still claim these slots. A source that exchanges no epochs would take one for the end of this move,
     // and delete its keys. Any source would pause the slots for a claim that cannot leave.
     if core.node.cannot_save() {
