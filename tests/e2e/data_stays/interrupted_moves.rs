@@ -4,7 +4,7 @@ use std::thread;
 
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, address, ask, attach, cluster, manage};
+use crate::nodes::{Implementation, address, all_agree, ask, attach, cluster, manage};
 use crate::one_server::{Server, expect};
 
 /// The slot of `{b}`, on its way from the first core of a server to another process.
@@ -214,4 +214,21 @@ fn a_source_keeps_its_keys_when_the_repair_makes_a_redis_target_the_owner() {
     manage(&["fix", &address(source)]).expect("it is repaired");
     wait_until("no slot is open", || manage(&["check", &address(source)]).is_ok());
     expect(&mut Client::connect(target.port), "EXISTS {b}0 {b}1 {b}2 {b}3 {b}4", ":5");
+}
+
+#[test]
+fn a_replica_does_not_keep_importing_a_slot_for_which_its_master_has_timed_out() {
+    let (source, target, replica) = (Implementation::Ours.master(), ringmaster(1, &[]), ringmaster(1, &[]));
+    let from = ask(&source, "CLUSTER MYID");
+    ask(&source, &format!("CLUSTER MEET 127.0.0.1 {}", target.port));
+    attach(&replica, &target);
+    all_agree(&[&source, &target, &replica]);
+    replica.freeze();
+    let mut client = Client::connect(target.port);
+    expect(&mut client, &format!("CLUSTER SETSLOT 3300 IMPORTING {from} TIMEOUT 50"), "-NOREPLICAS");
+    replica.thaw();
+    // This replies when the replica has run it, and all that came before.
+    expect(&mut client, &format!("CLUSTER SETSLOT 3301 IMPORTING {from} TIMEOUT 30000"), "+OK");
+    let nodes = ask(&replica, "CLUSTER NODES");
+    assert!(nodes.contains("[3301-<-") && !nodes.contains("[3300-<-"), "{nodes}");
 }

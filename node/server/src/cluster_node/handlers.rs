@@ -248,7 +248,7 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
     let timeout = words.iter().position(|word| word.eq_ignore_ascii_case("timeout"));
     let timeout_ms = timeout.and_then(|at| words.get(at + 1)?.parse().ok()).unwrap_or(usual_ms);
     let words = words.iter().map(|word| (*word).to_owned()).collect();
-    let kind = WaitKind::SetSlot { words, is_party, position };
+    let kind = WaitKind::SetSlot { words, slot, action, is_party, position };
     let wait = Wait::of_move(&core.env, session, core.replication.offset(), timeout_ms, kind);
     core.replication.begin_wait(Wait { replicas, ..wait });
     Ok(true)
@@ -274,11 +274,14 @@ fn handover_target(core: &Core, call: &Call<'_>) -> Option<(Slot, u16)> {
 ///
 /// # Errors
 /// The cluster has changed meanwhile and does not allow it any more.
-pub fn finish_set_slot(core: &mut Core, words: &[String], session: SessionId) -> Result<(), Error> {
+pub fn finish_set_slot(
+    core: &mut Core,
+    slot: Slot,
+    words: &[String],
+    session: SessionId,
+) -> Result<(), Error> {
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    if let Some(slot) = words.get(1).and_then(|word| word.parse().ok()).and_then(Slot::new) {
-        core.migration.check_not_migrating(slot)?;
-    }
+    core.migration.check_not_migrating(slot)?;
     core.close_gate();
     let client = cluster::Client { description: "", is_master: false };
     let answer = run_on_cluster(core, &words, client);

@@ -40,7 +40,9 @@ impl Core {
     pub fn forget_session(&mut self, session: SessionId) {
         self.watch.forget(session);
         remove_blocked(self, session);
-        self.replication.take_wait(session);
+        if let Some(wait) = self.replication.take_wait(session) {
+            self.replication.cancel_unfinished_import(&self.cluster, &wait);
+        }
         self.shutdown.forget(session);
         self.update_event_recording();
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use base::Slot;
 use base::probe::{self, Mark};
-use cluster::Cluster;
+use cluster::{Cluster, SetSlot};
 use commands::{Args, CommandResult, Error, Origin};
 use resp::{Reply, Segment};
 
@@ -45,6 +45,8 @@ pub enum WaitKind {
     /// CLUSTER SETSLOT: this node runs it, with these arguments, if enough replicas have applied it.
     SetSlot {
         words: Vec<String>,
+        slot: Slot,
+        action: SetSlot,
         /// Whether this node is the source or the target of the slot.
         is_party: bool,
         /// How far the append-only file must be synced.
@@ -144,8 +146,8 @@ impl Replication {
 
     /// The slots for which the replicas have got a SETSLOT that this node has yet to run.
     pub fn slots_being_set(&self) -> impl Iterator<Item = Slot> {
-        self.waits.iter().filter_map(|wait| match &wait.kind {
-            WaitKind::SetSlot { words, .. } => Slot::new(words.get(1)?.parse().ok()?),
+        self.waits.iter().filter_map(|wait| match wait.kind {
+            WaitKind::SetSlot { slot, .. } => Some(slot),
             _ => None,
         })
     }
@@ -153,6 +155,18 @@ impl Replication {
     /// Removes the wait of `session` without a reply.
     pub fn take_wait(&mut self, session: SessionId) -> Option<Wait> {
         self.waits.extract_if(.., |wait| wait.session == session).next()
+    }
+
+    /// Called when `wait` is over. Cancels a SETSLOT IMPORTING that only the replicas have run: after a failover, they would
+    /// keep the keys of a later atomic migration as if MIGRATE had brought them.
+    pub fn cancel_unfinished_import(&mut self, cluster: &Cluster, wait: &Wait) {
+        let WaitKind::SetSlot { slot, action: SetSlot::Importing(_), .. } = wait.kind else { return };
+        let is_open = cluster.importing_from(slot).or(cluster.migrating_to(slot)).is_some();
+        // A manual failover needs the stream to stand still.
+        let may_send = cluster.myself().is_master() && !cluster.is_failing_over();
+        if may_send && !is_open && !self.slots_being_set().any(|other| other == slot) {
+            self.stream_set_slot(slot, SetSlot::Stable);
+        }
     }
 
     /// Begins a wait and asks the replicas for their offsets.
@@ -313,6 +327,7 @@ pub fn end_wait(core: &mut Core, session: SessionId, refusal: Option<&Error>) ->
     if let Err(error) = refusal.cloned().map_or_else(|| write_result(core, &wait, &mut reply), Err) {
         core.telemetry.reply_error(&mut reply, &error);
     }
+    core.replication.cancel_unfinished_import(&core.cluster, &wait);
     match wait.reply_seq {
         Some(reply_seq) => ingress::answer(core, session, reply_seq, &reply),
         None => core.clients.resume_waiter(session, |output| output.append(&reply)),
@@ -327,7 +342,9 @@ fn write_result(core: &mut Core, wait: &Wait, reply: &mut Reply) -> CommandResul
         WaitKind::Acked | WaitKind::Synced { .. } => progress.write(&wait.kind, reply),
         _ if wait.awaits_fsync(&core.aof) => return Err(NOT_SYNCED),
         _ if !progress.satisfies(wait) => return Err(NO_REPLICAS),
-        WaitKind::SetSlot { words, .. } => finish_set_slot(core, words, wait.session).map(|()| reply.ok())?,
+        WaitKind::SetSlot { words, slot, .. } => {
+            finish_set_slot(core, *slot, words, wait.session).map(|()| reply.ok())?
+        }
         WaitKind::EmptySlot { reply: bytes, .. } => reply.raw(bytes),
         WaitKind::MovedKeys => reply.ok(),
     }

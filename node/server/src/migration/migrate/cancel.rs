@@ -69,7 +69,7 @@ pub fn claim_if_emptied(core: &mut Core, call: &mut Call<'_>, slot: Slot, words:
         if matches!(waits, Ok(true)) {
             return;
         }
-        match waits.and_then(|_| finish_set_slot(core, &words, context.session)) {
+        match waits.and_then(|_| finish_set_slot(core, slot, &words, context.session)) {
             Ok(()) => reply.ok(),
             Err(error) => core.telemetry.reply_error(&mut reply, &error),
         }
