@@ -3,12 +3,14 @@
 //!
 //! The snapshot has them in the field `cluster-slot-states`, as in Valkey 8: `SLOT<NODE,` for each slot imported from
 //! NODE, `SLOT>NODE,` for each slot migrating to NODE. A replica needs them because it continues the migrations if it
-//! becomes the master.
+//! becomes the master. The successor of a Redis master, which sends neither, infers the imports from its keys.
 
 use base::{NodeId, Slot};
 
-use crate::effects::Save;
+use crate::effects::{Effect, Save};
 use crate::node::{Flags, Node, NodeIndex};
+use crate::slot_commands::SetSlot;
+use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
 /// A migrating or importing slot.
@@ -52,6 +54,34 @@ impl Cluster {
         self.todo.request_save(Save::Soon);
         self.finish(now);
         Ok(())
+    }
+
+    /// Called after a promotion. If the old master did not replicate SETSLOT, imports the slots of other shards in `with_keys`.
+    pub fn resume_unannounced_imports(&mut self, with_keys: &SlotSet, now: u64) {
+        let is_silent = |master: &Node| match master.has_sent_packet || master.sibling {
+            // Valkey began to replicate it with the version that has light headers.
+            true => !master.flags.has(Flags::LIGHT_HEADER),
+            false => self.replication.position.generation == 0,
+        };
+        if !self.predecessor.and_then(|(id, _)| self.find_node(id)).is_some_and(is_silent) {
+            return;
+        }
+        for slot in with_keys.iter() {
+            let Some(owner) = self.slots.owner(slot).filter(|_| self.has_left_shard(slot)) else { continue };
+            self.log_warning(format!(
+                "My old primary was importing slot {slot} from node {}. redis-cli --cluster fix finishes that.",
+                self.nodes[owner].label()
+            ));
+            self.import_in_shard(slot, owner);
+        }
+        self.finish(now);
+    }
+
+    /// Opens an import of `slot` here and on the replicas.
+    pub(crate) fn import_in_shard(&mut self, slot: Slot, source: NodeIndex) {
+        self.slots.importing.insert(slot, source);
+        self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Importing(self.nodes[source].id)));
+        self.save_later(true);
     }
 
     /// Whether another shard has `slot`. A replica may hear that on the bus before its master's stream begins the migration.

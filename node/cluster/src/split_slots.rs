@@ -168,10 +168,8 @@ impl Cluster {
     /// tools would find only those of database 0.
     pub(crate) fn keep_open(&mut self, slot: Slot, owner: NodeIndex) {
         if self.importing_from(slot).is_none() {
-            self.slots.importing.insert(slot, owner);
             self.slots.kept_open.insert(slot);
-            self.effects.push_back(Effect::ReplicateSetSlot(slot, SetSlot::Importing(self.nodes[owner].id)));
-            self.save_later(true);
+            self.import_in_shard(slot, owner);
         }
     }
 

@@ -6,6 +6,7 @@ mod mixed;
 mod newer_commands;
 mod newer_peers;
 mod redis_migration;
+mod redis_successor;
 mod search;
 mod tools;
 mod trunks;

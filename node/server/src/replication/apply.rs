@@ -206,7 +206,11 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
             core.end_batch();
         }
         // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
-        (Run::Server(ServerCommand::ClusterSyncslots), _) => {}
+        (Run::Server(ServerCommand::ClusterSyncslots), _) => {
+            if args.len() == 5 && args.is(2, "conf") && args.is(3, "asm-task") {
+                core.replication.leftovers.note_task(args[4]);
+            }
+        }
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
         (Run::Server(ServerCommand::Replconf), None) => {
             inbound.ack_asked |= args.is(1, "getack");
@@ -231,6 +235,9 @@ fn apply_one(core: &mut Core, client: &mut Client, command: CommandRef, args: &A
         KeySlots::None | KeySlots::Across => None,
         KeySlots::In(slot) => Some(slot),
     };
+    if let Some(slot) = slot {
+        core.replication.leftovers.note_command(slot, || core.data.keys().total_in_slot(slot) == 0);
+    }
     if command.has(WRITE) {
         check_disk(core);
     }

@@ -52,6 +52,7 @@ pub struct StagedLoad {
     stream_db: DbIndex,
     /// Migrating and importing slots, as the cluster state machine writes them.
     open_slots: String,
+    redis_task: String,
     /// Where the data came from.
     origin: Family,
     /// Keys loaded and skipped so far.
@@ -111,6 +112,7 @@ impl StagedLoad {
             config_epoch: None,
             stream_db: 0,
             open_slots: String::new(),
+            redis_task: String::new(),
             counts: KeyCounts::default(),
             of_process: None,
             value_bytes: 0,
@@ -188,6 +190,11 @@ impl StagedLoad {
     /// The master's migrating and importing slots, as the cluster state machine writes them.
     pub fn open_slots(&self) -> &str {
         &self.open_slots
+    }
+
+    /// The atomic slot migration that a Redis master was running.
+    pub fn redis_task(&self) -> &str {
+        &self.redis_task
     }
 
     /// The offset up to which the snapshot was processed.
@@ -270,6 +277,7 @@ impl StagedLoad {
             b"aof-base" | b"aof-preamble" if text == b"1" && self.of_process.is_some() => {
                 self.expired = ExpiredPolicy::Keep
             }
+            b"cluster-asm-task" => self.redis_task = shown.into_owned(),
             b"repl-stream-db" => self.stream_db = shown.parse().unwrap_or(0),
             b"repl-offset" => self.stream.1 = shown.parse().ok(),
             _ => {}

@@ -1,0 +1,96 @@
+//! Which keys of other shards are only copies, on the replica of a Redis master.
+//!
+//! Redis does not replicate CLUSTER SETSLOT. So its successor takes the keys of another shard's slot for those that MIGRATE has
+//! brought, which are nowhere else. The exceptions are noted here: an atomic import, and a slot that has left the shard.
+
+use base::Slot;
+use cluster::SlotSet;
+use resp::parse_integer;
+
+/// The slots whose keys a successor must not keep, unless it owns them.
+#[derive(Default)]
+pub struct Leftovers {
+    /// Those that the master is importing atomically.
+    importing: SlotSet,
+    /// Those whose keys the master has yet to delete, unless they have stayed in the shard.
+    outdated: SlotSet,
+}
+
+impl Leftovers {
+    /// The leftovers in a snapshot that describes this `task`.
+    pub fn of_snapshot(task: &[u8]) -> Leftovers {
+        Leftovers { importing: running_import(task).unwrap_or_default(), outdated: SlotSet::default() }
+    }
+
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.importing.contains(slot) || self.outdated.contains(slot)
+    }
+
+    /// Notes the new state of the master's atomic migration. Redis runs one at a time.
+    pub fn note_task(&mut self, task: &[u8]) {
+        self.outdated = self.outdated.union(&self.importing);
+        self.importing = running_import(task).unwrap_or_default();
+    }
+
+    /// Notes that `slots` have left the shard.
+    pub fn note_released(&mut self, slots: &[Slot]) {
+        slots.iter().for_each(|slot| _ = self.outdated.insert(*slot));
+    }
+
+    /// Called before a command of the master. What it writes to an empty slot belongs to a new import.
+    #[inline]
+    pub fn note_command(&mut self, slot: Slot, is_empty: impl FnOnce() -> bool) {
+        if self.outdated.contains(slot) && is_empty() {
+            self.outdated.remove(slot);
+        }
+    }
+}
+
+/// The slots of a task of Redis 8.4, if it is an unfinished import. Its form is `ID:SOURCE:TARGET:import:STATE:1-5 9-9`.
+fn running_import(task: &[u8]) -> Option<SlotSet> {
+    let mut fields = task.rsplit(|byte| *byte == b':');
+    let (ranges, state, operation) = (fields.next()?, fields.next()?, fields.next()?);
+    if operation != b"import" || matches!(state, b"completed" | b"failed" | b"canceled") {
+        return None;
+    }
+    let slot = |word: &[u8]| Slot::new(parse_integer(word)?.try_into().ok()?);
+    let mut slots = SlotSet::default();
+    for range in ranges.split(|byte| *byte == b' ') {
+        let mut ends = range.split(|byte| *byte == b'-');
+        let (first, last) = (slot(ends.next()?)?, slot(ends.next()?)?);
+        (first <= last).then(|| slots.extend(first, last))?;
+    }
+    Some(slots)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn slot(number: u16) -> Slot {
+        Slot::new(number).expect("a slot")
+    }
+
+    #[test]
+    fn the_keys_of_an_atomic_import_are_copies_until_their_slot_has_been_empty() {
+        let mut leftovers = Leftovers::of_snapshot(b"t:a:b:import:accumulate-buffer:1-5 9-9");
+        leftovers.note_command(slot(5), || true);
+        assert_eq!([0, 5, 6, 9].map(|n| leftovers.contains(slot(n))), [false, true, false, true]);
+        leftovers.note_task(b"t:a:b:import:failed:1-5 9-9");
+        leftovers.note_command(slot(5), || true);
+        leftovers.note_command(slot(9), || false);
+        assert_eq!([5, 9].map(|n| leftovers.contains(slot(n))), [false, true]);
+    }
+
+    #[test]
+    fn other_tasks_have_no_copies() {
+        let tasks = [
+            "",
+            "t:a:b:migrate:handoff:1-5",
+            "t:a:b:import:completed:1-5",
+            "import:none:5-1",
+            "import:none:1-16384",
+        ];
+        assert_eq!(tasks.map(|task| running_import(task.as_bytes())), [const { None }; 5]);
+    }
+}

@@ -1,0 +1,89 @@
+//! A replica takes over from a Redis master that has keys of another shard.
+
+use kit::{Client, Process, Value, has_redis_8_8, wait_until};
+
+use crate::nodes::Implementation::{self, Ours, Redis, Redis8};
+use crate::nodes::{address, all_agree, ask, attach, is_master, manage, same_data};
+use crate::one_server::expect;
+
+/// A source with five keys in slot 3300, and a target with the slot 0.
+fn masters(kind: Implementation) -> (Process, Process) {
+    let (source, target) = (kind.empty(), kind.empty());
+    for (node, slots) in [(&source, "1 16383"), (&target, "0 0")] {
+        ask(node, "CONFIG SET repl-diskless-sync-delay 0");
+        assert_eq!(ask(node, &format!("CLUSTER ADDSLOTSRANGE {slots}")), "OK");
+    }
+    ask(&target, &format!("CLUSTER MEET 127.0.0.1 {}", source.port));
+    all_agree(&[&source, &target]);
+    Client::connect(source.port).lines((0..5).map(|i| format!("SET {{b}}{i} 100")));
+    (source, target)
+}
+
+fn add_replica(source: &Process, target: &Process) -> Process {
+    let replica = Ours.empty();
+    // The repair unassigns the slot for a moment, and a master that has just started would stay down for seconds.
+    ask(&replica, "CONFIG SET cluster-require-full-coverage no");
+    ask(&replica, &format!("CLUSTER MEET 127.0.0.1 {}", source.port));
+    attach(&replica, target);
+    wait_until("it knows the owners", || ask(&replica, "CLUSTER INFO").contains("cluster_slots_ok:16384"));
+    replica
+}
+
+fn take_over(replica: &Process) {
+    assert_eq!(ask(replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    wait_until("it is promoted", || is_master(replica));
+}
+
+fn migrated_keys_survive(kind: Implementation, joins_late: bool) {
+    let (source, target) = masters(kind);
+    let early = (!joins_late).then(|| add_replica(&source, &target));
+    let [from, to] = [&source, &target].map(|node| ask(node, "CLUSTER MYID"));
+    assert_eq!(ask(&target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}")), "OK");
+    assert_eq!(ask(&source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}")), "OK");
+    for i in 0..2 {
+        assert_eq!(ask(&source, &format!("MIGRATE 127.0.0.1 {} {{b}}{i} 0 30000", target.port)), "OK");
+    }
+    let replica = early.unwrap_or_else(|| add_replica(&source, &target));
+    same_data(&target, &replica);
+    take_over(&replica);
+    let nodes = ask(&replica, "CLUSTER NODES");
+    assert!(nodes.contains(&format!("[3300-<-{from}]")), "{nodes}");
+    wait_until("the old master follows", || !is_master(&target));
+    wait_until("the source knows", || ask(&source, "CLUSTER NODES").matches("slave").count() == 1);
+    manage(&["fix", &address(&source)]).expect("it is repaired");
+    wait_until("no slot is open", || manage(&["check", &address(&source)]).is_ok());
+    expect(&mut Client::connect(source.port), "EXISTS {b}0 {b}1 {b}2 {b}3 {b}4", ":5");
+}
+
+#[test]
+fn it_keeps_the_keys_that_migrate_has_brought() {
+    migrated_keys_survive(Redis, false);
+}
+
+#[test]
+fn it_keeps_those_that_came_in_the_snapshot() {
+    migrated_keys_survive(Redis8, true);
+}
+
+#[test]
+fn it_deletes_the_copies_of_an_atomic_import() {
+    if !has_redis_8_8() {
+        return;
+    }
+    for joins_late in [false, true] {
+        let (source, target) = masters(Redis8);
+        let early = (!joins_late).then(|| add_replica(&source, &target));
+        // The source then sends the keys, but never ends its stream.
+        assert_eq!(ask(&source, "DEBUG ASM-FAILPOINT migrate-main-channel handoff-prep"), "OK");
+        ask(&target, "CLUSTER MIGRATION IMPORT 3300 3300");
+        let status = || Client::connect(target.port).line("CLUSTER MIGRATION STATUS ALL").to_string();
+        wait_until("the keys have come", || status().contains("wait-stream-eof"));
+        let replica = early.unwrap_or_else(|| add_replica(&source, &target));
+        let has = |count| {
+            Client::connect(replica.port).line("CLUSTER COUNTKEYSINSLOT 3300") == Value::Integer(count)
+        };
+        wait_until("it has the copies", || has(5));
+        take_over(&replica);
+        wait_until("it has deleted them", || has(0));
+    }
+}
