@@ -26,8 +26,6 @@ struct Taken {
     contested: bool,
     /// Whether it has taken a slot of this node that was not on its way within the shard.
     is_unasked: bool,
-    /// Whether this node has yet to count the keys that it still has of a slot (see `split_slots`).
-    may_have_keys: bool,
 }
 
 impl Cluster {
@@ -162,8 +160,7 @@ impl Cluster {
         if owner == Some(self.me) && self.is_claimed_to_collect(slot, claimer) {
             self.keep_open(slot, claimer);
         } else if owner == Some(self.me) && self.may_be_claimed_unasked(slot, claimer) {
-            taken.may_have_keys = true;
-            self.effects.push_back(Effect::ReportKeys { to: self.nodes[claimer].id, slot });
+            self.count_keys_for(slot, claimer);
         } else if owner == Some(self.me) || kept_keys {
             taken.from_me.push(slot);
             taken.is_unasked |= owner == Some(self.me) && !self.is_granted_within_shard(slot);
@@ -375,7 +372,7 @@ impl Cluster {
         let claimed_count = slots_of(claimed).count();
         let emptied = taken.from_my_master > 0 && self.nodes[my_master].slots.is_empty()
             || self.is_overtaken(claimer, epoch);
-        if emptied && !taken.may_have_keys {
+        if emptied && (self.slots.uncounted.is_empty() || self.same_shard(claimer, self.me)) {
             self.follow_last_slot(claimer, claimed_count >= taken.from_my_master);
         }
         // Only its master changes the keys of a replica, whatever an old file has said about its slots.

@@ -45,6 +45,8 @@ pub(crate) struct Slots {
     pub(crate) collectors: BTreeMap<Slot, NodeIndex>,
     /// Those of them that are importing only for as long as they have keys.
     pub(crate) kept_open: SlotSet,
+    /// Slots that a Redis or Valkey target has taken from this node, which has yet to count its keys of them.
+    pub(crate) uncounted: SlotSet,
     /// Slots being imported by this node, with their sources.
     pub(crate) importing: BTreeMap<Slot, NodeIndex>,
     /// Slots whose owner stopped claiming them before any other node claimed them. They stay assigned, so that clients
@@ -93,6 +95,7 @@ impl Slots {
             interrupted: SlotSet::default(),
             splits: BTreeMap::new(),
             kept_open: SlotSet::default(),
+            uncounted: SlotSet::default(),
             collectors: BTreeMap::new(),
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),

@@ -124,6 +124,14 @@ impl Cluster {
             self.slots.splits.clear();
             self.slots.collectors.clear();
         }
+        // A node that is loading its keys has not answered.
+        for slot in std::mem::take(&mut self.slots.uncounted).iter() {
+            if let Some(owner) =
+                self.slots.owner(slot).filter(|_| self.myself().is_master() && self.has_left_shard(slot))
+            {
+                self.count_keys_for(slot, owner);
+            }
+        }
         for (slot, split) in self.slots.splits.clone() {
             if let Some(other) = self.migrating_to(slot).or((!split.is_answered).then_some(split.other)) {
                 self.send_about(slot, other, kind::QUESTION);
@@ -139,7 +147,7 @@ impl Cluster {
         if has_keys && has_taken {
             self.keep_open(slot, to);
         }
-        if has_taken && !asks_first(&self.nodes[to]) {
+        if has_taken && self.slots.uncounted.remove(slot) {
             self.settle_unasked_claim(slot, to, has_keys);
         }
         if !knows_splits(&self.nodes[to]) {
@@ -209,6 +217,12 @@ impl Cluster {
             && !self.same_shard(claimer, self.me)
     }
 
+    /// Keeps this node in its shard until it knows whether it has keys of `slot`, which `claimer` has taken unasked.
+    pub(crate) fn count_keys_for(&mut self, slot: Slot, claimer: NodeIndex) {
+        self.slots.uncounted.insert(slot);
+        self.effects.push_back(Effect::ReportKeys { to: self.nodes[claimer].id, slot });
+    }
+
     fn settle_unasked_claim(&mut self, slot: Slot, claimer: NodeIndex, has_keys: bool) {
         if has_keys {
             self.log_warning(format!(
@@ -216,7 +230,7 @@ impl Cluster {
                  redis-cli --cluster fix moves them.",
                 self.nodes[claimer].label()
             ));
-        } else if self.myself().slots.is_empty() {
+        } else if self.myself().slots.is_empty() && self.slots.uncounted.is_empty() {
             self.follow_last_slot(claimer, true);
         }
     }

@@ -110,19 +110,24 @@ fn the_replica_of_such_a_target_imports_again_if_that_fails_before_it_takes_the_
 }
 
 #[test]
-fn a_source_follows_its_last_slot_to_such_a_target_only_if_it_has_no_keys_left() {
-    for has_keys in [true, false] {
+fn a_source_follows_its_last_slots_to_such_a_target_only_if_it_has_no_keys_left() {
+    for keys in [&[true][..], &[false], &[false, true], &[true, false], &[false, false]] {
         let (mut net, _) = mixed();
         let slots = Vec::from_iter(net.nodes[1].myself().slots.iter());
-        let (slot, source, target) = (slots[0], net.id(1), net.id(0));
-        grant_and_take(&mut net, &slots[1..], 1, 3);
-        net.with(1, |node, now| node.end_grant(&slots[1..], now));
-        net.ok(1, &format!("setslot {slot} migrating {target}"));
-        net.with(0, |node, now| node.take_slots(&[slot], source, now));
-        assert!(net.seen.contains(&(1, Effect::ReportKeys { to: target, slot })));
-        net.with(1, |node, now| node.report_keys(target, slot, has_keys, now));
+        let ((last, others), source, target) = (slots.split_at(keys.len()), net.id(1), net.id(0));
+        grant_and_take(&mut net, others, 1, 3);
+        net.with(1, |node, now| node.end_grant(others, now));
+        last.iter().for_each(|slot| net.ok(1, &format!("setslot {slot} migrating {target}")));
+        net.with(0, |node, now| node.take_slots(last, source, now));
+        for (&slot, &has_keys) in last.iter().zip(keys) {
+            assert!(net.seen.contains(&(1, Effect::ReportKeys { to: target, slot })));
+            net.with(1, |node, now| node.report_keys(target, slot, has_keys, now));
+        }
         net.advance(3000);
-        assert_eq!(net.nodes[1].myself().is_master(), has_keys);
-        assert_eq!(net.nodes[1].importing_from(slot).is_some(), has_keys);
+        assert_eq!(net.nodes[1].myself().is_master(), keys.contains(&true), "{keys:?}");
+        assert_eq!(
+            Vec::from_iter(last.iter().map(|slot| net.nodes[1].importing_from(*slot).is_some())),
+            keys
+        );
     }
 }
