@@ -155,6 +155,8 @@ marks! {
     ClaimLosesToInSyncSet,
     /// A candidate has the vote of a master that may have been replaced, and asks its successor.
     CandidateAsksWitness,
+    /// A node hears of an open vote for a replica that seems to have given up, and pings it.
+    NewsOfVoteIsChecked,
     /// A script or a transaction is refused, because a failover could keep a part of it.
     TransactionOnSeveralSlotsIsRefused,
     /// The same for one command.

@@ -206,6 +206,8 @@ pub struct Node {
     pub(crate) is_wanted: bool,
     /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
     pub(crate) has_doubts: bool,
+    /// Whether it had [`crate::wire::own_flag::STANDS`].
+    pub(crate) stands: bool,
     /// See [`crate::wire::message_flag::OPEN_OFFERS`].
     pub(crate) has_open_offers: bool,
     /// Plain port announced to clients; 0 means the real one (Valkey 9).
@@ -269,6 +271,7 @@ impl Node {
             is_introduced: false,
             is_behind_guard: false,
             has_doubts: false,
+            stands: false,
             has_open_offers: false,
             reports: Vec::new(),
             probe: crate::fast_failure::Probe::default(),

@@ -190,6 +190,7 @@ impl Cluster {
         node.lacks_sets = header.own_flags & own_flag::KEEPS_SETS == 0;
         (node.revision, node.transport) = (header.revision, transport);
         node.has_doubts = claims_master && header.own_flags & own_flag::DOUBTS != 0;
+        node.stands = !claims_master && header.own_flags & own_flag::STANDS != 0;
         self.current_epoch = self.current_epoch.max(header.current_epoch);
         if claims_master && header.config_epoch > node.config_epoch {
             node.config_epoch = header.config_epoch;

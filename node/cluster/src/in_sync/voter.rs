@@ -19,7 +19,7 @@ use super::{InSync, kind};
 use crate::effects::Save;
 use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
-use crate::wire::{Header, own_flag};
+use crate::wire::{Header, HeartbeatKind, own_flag};
 
 impl Cluster {
     /// Stores `set`, unless this node has a newer one. Later packets wait until it is on disk.
@@ -121,18 +121,31 @@ impl Cluster {
         sets.into_values().for_each(|set| self.store_set(set));
         for (vote, epoch) in open_votes {
             // A candidate knows best whether it stands.
-            if vote.candidate != self.my_id() {
-                self.open_vote(vote, epoch);
+            if vote.candidate != self.my_id() && self.open_vote(vote, epoch) {
+                self.ask_if_standing(vote.candidate);
             }
         }
         Some(())
     }
 
-    pub(super) fn open_vote(&mut self, vote: OpenVote, epoch: u64) {
-        if self.in_sync.open_votes.get(&vote).is_none_or(|known| *known < epoch) {
+    /// The news of a vote may have crossed the packet in which its `candidate` gave up. If that fails before its next packet,
+    /// the vote stays open for as long as it is away.
+    fn ask_if_standing(&mut self, candidate: NodeId) {
+        let has_given_up = |node: &NodeIndex| self.nodes[*node].is_replica() && !self.nodes[*node].stands;
+        if let Some(candidate) = self.nodes.find(candidate).filter(has_given_up) {
+            probe::mark(Mark::NewsOfVoteIsChecked);
+            self.send_heartbeat(candidate, HeartbeatKind::Ping, self.clock);
+        }
+    }
+
+    /// Returns whether the vote is new.
+    pub(super) fn open_vote(&mut self, vote: OpenVote, epoch: u64) -> bool {
+        let is_new = self.in_sync.open_votes.get(&vote).is_none_or(|known| *known < epoch);
+        if is_new {
             self.in_sync.open_votes.insert(vote, epoch);
             self.todo.request_save(Save::Promise);
         }
+        is_new
     }
 
     /// Called before the vote for `candidate` in `epoch` is sent. What it sends arrives first, on the same link.

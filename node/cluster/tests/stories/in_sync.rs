@@ -427,6 +427,26 @@ fn the_vote_of_a_master_that_may_be_replaced_counts_only_once_its_successor_know
     }
 }
 
+#[test]
+fn late_news_of_a_vote_is_checked_with_its_candidate_at_once() {
+    let mut net = cluster(3, &[3]);
+    net.silent.extend([0, 1]);
+    net.ok(4, "failover force");
+    // Only node 2 has voted, and it does not hear that node 4 gives up.
+    net.apart = [[2, 4], [0, 4], [1, 4]].into();
+    net.silent.clear();
+    net.advance(8000);
+    let knows_vote = |net: &Net, i: usize| {
+        let conf = net.nodes[i].nodes_conf();
+        conf.split_once("openVotes").is_some_and(|(_, votes)| votes.contains(&net.id(4).to_string()))
+    };
+    assert!(knows_vote(&net, 2) && !knows_vote(&net, 3) && !is_master(&net, 4));
+    net.silent.extend([0, 1]);
+    net.ok(3, "failover force");
+    assert!(net.logged(2, &format!("Failover auth granted to {}", net.id(3))));
+    assert!(!knows_vote(&net, 3), "it could win no election if node 4 failed now");
+}
+
 /// A cluster in which node 4 has just replaced node 1, which has a set.
 fn after_a_failover() -> Net {
     let mut net = cluster(3, &[3]);
