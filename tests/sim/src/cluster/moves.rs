@@ -329,7 +329,12 @@ impl World {
         if !self.nodes[i].cluster.as_ref().is_some_and(allowed) || !self.replicas_follow(i, &[slot]) {
             return false;
         }
-        for j in self.attached_to(i) {
+        let attached = self.attached_to(i);
+        // A replica that lags finds the command in the stream, ahead of the keys.
+        for (j, informed) in self.moves.informed.iter_mut().enumerate() {
+            informed.take_if(|(master, _)| *master == self.nodes[i].id && !attached.contains(&j));
+        }
+        for j in attached {
             let keys = self.moves.count(j, slot);
             self.with(j, |brain, now| {
                 let _ = brain.set_slot(slot, action, keys, true, now);
