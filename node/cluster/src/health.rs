@@ -120,8 +120,8 @@ impl Cluster {
             }
             return;
         }
-        let mut state =
-            if master && self.may_be_stale() { State::Fail(DownReason::Starting) } else { State::Ok };
+        let is_starting = master && (self.may_be_stale() || self.awaits_first_answers());
+        let mut state = if is_starting { State::Fail(DownReason::Starting) } else { State::Ok };
         if self.config.require_full_coverage && !self.all_slots_covered(now) {
             state = State::Fail(DownReason::SlotsUncovered);
         }
@@ -153,6 +153,16 @@ impl Cluster {
             (true, State::Fail(_)) => self.log_warning("Cluster state changed: fail".into()),
             _ => {}
         }
+    }
+
+    /// Whether this master may have been replaced while it was down, and most masters have had no chance to tell it. They count
+    /// as reachable for the node timeout.
+    fn awaits_first_answers(&self) -> bool {
+        self.health.state == State::Fail(DownReason::Starting)
+            && self.has_replicas()
+            && self.myself().serves_slots()
+            && !self.config.is_group
+            && !self.most_masters(|node| node.is_myself() || node.sibling || node.data_received > 0)
     }
 
     /// Whether the cluster has nodes outside this process.

@@ -122,3 +122,19 @@ fn a_replica_that_is_promoted_right_after_its_start_waits_like_a_master_that_has
     assert_eq!(net.nodes[3].state(), State::Fail(DownReason::Starting));
     assert!(net.nodes[3].may_be_replaced());
 }
+
+#[test]
+fn a_master_that_restarts_behind_a_partition_does_not_serve() {
+    let mut net = shards(15_000, 0);
+    net.kill(0);
+    net.advance(2000);
+    net.silent.insert(0);
+    net.restart(0);
+    for _ in 0..200 {
+        net.advance(100);
+        assert!(!net.nodes[0].is_ok(), "its successor has the slots");
+    }
+    net.silent.clear();
+    net.advance(5000);
+    assert!(net.nodes[0].myself().is_replica() && net.nodes[0].is_ok());
+}
