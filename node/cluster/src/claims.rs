@@ -93,6 +93,7 @@ impl Cluster {
         };
         let is_from_other = |slot| {
             self.is_arriving(slot)
+                && claimer != my_master
                 && !self.importing_from(slot).is_some_and(stands_for)
                 && !self.is_rival_for(slot, claimer)
         };
@@ -334,7 +335,9 @@ impl Cluster {
             node.serves_slots() || node.replicas.iter().any(|replica| !self.nodes[*replica].slots.is_empty())
         };
         let replaced = gone.iter().all(|node| !has_slots(node) || self.has_successor(node));
-        replaced.then(|| here.iter().map(|node| node.data_received).min().unwrap_or(u64::MAX))
+        // A packet from before a promotion says nothing of the slots that the node has in doubt now.
+        let heard = |node: &&Node| if node.is_hearsay { 0 } else { node.data_received };
+        replaced.then(|| here.iter().map(heard).min().unwrap_or(u64::MAX))
     }
 
     /// Whether `node` is a failed master that nobody has replaced. It may return with slots that this node has not heard of.
@@ -466,7 +469,10 @@ impl Cluster {
     /// Handles an UPDATE: the sender knows a newer owner of slots.
     pub(crate) fn update_received(&mut self, about: base::NodeId, epoch: u64, slots: &SlotBits) {
         let Some(node) = self.nodes.find(about).filter(|node| *node != self.me) else { return };
-        if self.nodes[node].config_epoch >= epoch || self.nodes[node].in_handshake() {
+        let known = &self.nodes[node];
+        // Its new replicas tell its epoch, but not its slots.
+        let lacks_slots = known.config_epoch == epoch && known.is_hearsay && known.slots.is_empty();
+        if known.config_epoch >= epoch && !lacks_slots || known.in_handshake() {
             return;
         }
         self.promotion_reported(node);

@@ -68,7 +68,14 @@ impl Cluster {
                 let Some(Ok(epoch)) = rest.first().map(|epoch| epoch.parse()) else { return };
                 self.note_request(&slots, by, epoch);
             }
-            ("granted", Ok(to)) => self.add_grant(slots, to, true, now),
+            ("granted", Ok(to)) => {
+                // The master passes on what it has imported, but this replica has not heard that claim.
+                let is_unheard = |slot: &Slot| self.is_offered(*slot) && self.is_elsewhere(*slot);
+                Vec::from_iter(slots.iter().filter(is_unheard))
+                    .into_iter()
+                    .for_each(|slot| self.share_doubt(slot));
+                self.add_grant(slots, to, true, now);
+            }
             ("taken", _) => {
                 for slot in slots.iter() {
                     self.slots.offers.entry(slot).and_modify(|offer| offer.is_taken = true);
@@ -92,7 +99,7 @@ impl Cluster {
     fn share_doubt(&mut self, slot: Slot) {
         let owner = self.slots.owner(slot);
         // This replica may have missed that the slot came to its shard. Otherwise the next heartbeat of the owner corrects it.
-        let is_elsewhere = owner.is_some_and(|owner| !self.same_shard(owner, self.me));
+        let is_elsewhere = self.is_elsewhere(slot);
         if is_elsewhere {
             let master = self.my_master();
             self.slots.rebind(&mut self.nodes, slot, master);

@@ -206,7 +206,9 @@ pub struct Node {
     pub(crate) is_wanted: bool,
     /// Whether its last packet had [`crate::wire::own_flag::DOUBTS`].
     pub(crate) has_doubts: bool,
-    /// Whether it had [`crate::wire::own_flag::STANDS`].
+    /// Whether only other nodes have told of its promotion.
+    pub(crate) is_hearsay: bool,
+    /// Whether its last packet had [`crate::wire::own_flag::STANDS`].
     pub(crate) stands: bool,
     /// See [`crate::wire::message_flag::OPEN_OFFERS`].
     pub(crate) has_open_offers: bool,
@@ -271,6 +273,7 @@ impl Node {
             is_introduced: false,
             is_behind_guard: false,
             has_doubts: false,
+            is_hearsay: false,
             stands: false,
             has_open_offers: false,
             reports: Vec::new(),

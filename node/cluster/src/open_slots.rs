@@ -86,7 +86,12 @@ impl Cluster {
 
     /// Whether another shard has `slot`. A replica may hear that on the bus before its master's stream begins the migration.
     pub(crate) fn has_left_shard(&self, slot: Slot) -> bool {
-        self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me)) && !self.is_offered(slot)
+        self.is_elsewhere(slot) && !self.is_offered(slot)
+    }
+
+    /// Whether the known owner of `slot` is in another shard.
+    pub(crate) fn is_elsewhere(&self, slot: Slot) -> bool {
+        self.slots.owner(slot).is_some_and(|owner| !self.same_shard(owner, self.me))
     }
 
     /// Adds a node of which only the ID is known. Its address follows by gossip.

@@ -28,6 +28,7 @@ impl Cluster {
     pub(crate) fn update_role(&mut self, sender: NodeIndex, header: &Header) {
         self.siblings.unknown_masters.remove(&header.sender);
         let Some(master_id) = header.master else {
+            self.nodes[sender].is_hearsay = false;
             self.set_as_master(sender);
             return self.attach_waiting_siblings(sender);
         };
@@ -42,6 +43,7 @@ impl Cluster {
                 "Ignore stale message from {label}; gossip config epoch: {epoch}, current config epoch: {current}"
             ));
         }
+        self.nodes[sender].is_hearsay = false;
         // A new member of a group is in the shard from its start.
         let is_new = self.config.is_group && self.nodes[sender].config_epoch == 0;
         if self.nodes[sender].is_master() && !is_new {
@@ -139,6 +141,7 @@ impl Cluster {
     /// Another node says that `node` is a master. A FAIL from its time as a replica ends here, or its new replicas would
     /// replace it at once. If it has failed since, that is detected anew.
     pub(crate) fn promotion_reported(&mut self, node: NodeIndex) {
+        self.nodes[node].is_hearsay |= self.nodes[node].is_replica();
         if self.nodes[node].is_replica() && self.nodes[node].is_failed() {
             self.reachable_again(node, self.clock);
         }

@@ -339,3 +339,9 @@ fn the_cost_of_a_cluster_follows_its_machines() {
     // Each replica pings its master, and each core gossips to a sibling. Pings between all would be ten more.
     assert!(costs.idle.packets < 48 * 5 && costs.idle.writes == 0, "{costs}");
 }
+
+/// With `--small`. A replica ignored the claim of its own master, which had been replaced, to a slot that both were importing.
+#[test]
+fn a_replica_accepts_the_claim_of_its_master_to_an_import() {
+    check_moves(97_154_210, Options { masters: 4, replicas: 1, ..Options::of_seed(97_154_210) });
+}

@@ -138,3 +138,21 @@ fn a_master_that_restarts_behind_a_partition_does_not_serve() {
     net.advance(5000);
     assert!(net.nodes[0].myself().is_replica() && net.nodes[0].is_ok());
 }
+
+#[test]
+fn a_replaced_master_that_cannot_reach_its_successor_learns_of_it_from_their_predecessor() {
+    let mut net = shards(15_000, 0);
+    net.kill(0);
+    net.advance(2000);
+    let [first, second] = if net.nodes[3].myself().is_master() { [3, 6] } else { [6, 3] };
+    net.kill(first);
+    net.advance(5000);
+    net.restart(0);
+    net.advance(2000);
+    assert!(net.nodes[second].myself().is_master() && net.nodes[0].myself().is_replica());
+    // The first that it hears of its successor is that node 0 follows it.
+    net.apart = (1..7).map(|other| [first, other]).filter(|pair| pair[1] != first).collect();
+    net.restart(first);
+    net.advance(1000);
+    assert!(net.nodes[first].myself().is_replica());
+}

@@ -384,3 +384,41 @@ fn a_replaced_master_does_not_serve_a_slot_that_has_gone_on_to_a_shard_with_doub
         assert!(is_served_by(&net, slot, 2) && net.nodes.iter().all(Cluster::is_ok), "{is_replaced}");
     }
 }
+
+#[test]
+fn an_importer_is_not_reassured_by_a_packet_from_before_the_promotion_of_its_sender() {
+    const IMPORTER: usize = 2;
+    let mut net = Net::cluster(5, 5);
+    let ([slot], source, target) = (first_slot(&net, 0), net.id(0), net.id(IMPORTER));
+    let late = net.last_sent[&SOURCE_REPLICA].clone();
+    net.with(0, |node, now| node.prepare_grant(&SlotSet::from_iter([slot]), now));
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], target, now)));
+    net.advance(1000);
+    net.ok(IMPORTER, &format!("setslot {slot} importing {source}"));
+    net.apart = [[IMPORTER, SOURCE_REPLICA]].into();
+    net.ok(SOURCE_REPLICA, "failover");
+    net.advance(500);
+    assert!(net.nodes[0].myself().is_replica());
+    assert_eq!(net.nodes[SOURCE_REPLICA].slots_in_doubt(), [slot]);
+    net.deliver(SOURCE_REPLICA, IMPORTER, &late);
+    net.advance(3000);
+    assert!(!net.nodes[IMPORTER].serves(slot), "it has no keys");
+}
+
+#[test]
+fn a_replica_that_has_missed_the_claim_of_its_master_keeps_a_slot_that_was_granted_again() {
+    let mut net = Net::cluster(5, 5);
+    let ([slot], other) = (first_slot(&net, 2), net.id(2));
+    net.apart = (0..10).map(|node| [SOURCE_REPLICA, node]).filter(|pair| pair[0] != pair[1]).collect();
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Offered(other), slot);
+    grant_and_take(&mut net, &[slot], 2, 0);
+    net.with(2, |node, now| node.end_grant(&[slot], now));
+    tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(other), slot);
+    net.with(0, |node, now| assert!(node.grant_slots(&[slot], other, now)));
+    net.advance(1000);
+    net.kill(0);
+    net.apart.clear();
+    net.advance(30_000);
+    assert!(net.nodes[SOURCE_REPLICA].serves(slot) && !has_deleted(&net, SOURCE_REPLICA, slot));
+}
