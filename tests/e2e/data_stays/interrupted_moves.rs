@@ -217,18 +217,22 @@ fn a_source_keeps_its_keys_when_the_repair_makes_a_redis_target_the_owner() {
 }
 
 #[test]
-fn a_replica_does_not_keep_importing_a_slot_for_which_its_master_has_timed_out() {
-    let (source, target, replica) = (Implementation::Ours.master(), ringmaster(1, &[]), ringmaster(1, &[]));
-    let from = ask(&source, "CLUSTER MYID");
-    ask(&source, &format!("CLUSTER MEET 127.0.0.1 {}", target.port));
-    attach(&replica, &target);
-    all_agree(&[&source, &target, &replica]);
-    replica.freeze();
-    let mut client = Client::connect(target.port);
-    expect(&mut client, &format!("CLUSTER SETSLOT 3300 IMPORTING {from} TIMEOUT 50"), "-NOREPLICAS");
-    replica.thaw();
-    // This replies when the replica has run it, and all that came before.
-    expect(&mut client, &format!("CLUSTER SETSLOT 3301 IMPORTING {from} TIMEOUT 30000"), "+OK");
-    let nodes = ask(&replica, "CLUSTER NODES");
-    assert!(nodes.contains("[3301-<-") && !nodes.contains("[3300-<-"), "{nodes}");
+fn a_replica_does_not_keep_a_slot_open_for_which_its_master_has_timed_out() {
+    for (state, sign) in [("IMPORTING", "-<-"), ("MIGRATING", "->-")] {
+        let (source, target, replica) =
+            (Implementation::Ours.master(), ringmaster(1, &[]), ringmaster(1, &[]));
+        let (master, other) = if state == "IMPORTING" { (&target, &source) } else { (&source, &target) };
+        let other = ask(other, "CLUSTER MYID");
+        ask(&source, &format!("CLUSTER MEET 127.0.0.1 {}", target.port));
+        attach(&replica, master);
+        all_agree(&[&source, &target, &replica]);
+        replica.freeze();
+        let mut client = Client::connect(master.port);
+        expect(&mut client, &format!("CLUSTER SETSLOT 3300 {state} {other} TIMEOUT 50"), "-NOREPLICAS");
+        replica.thaw();
+        // This replies when the replica has run it, and all that came before.
+        expect(&mut client, &format!("CLUSTER SETSLOT 3301 {state} {other} TIMEOUT 30000"), "+OK");
+        let nodes = ask(&replica, "CLUSTER NODES");
+        assert!(nodes.contains(&format!("[3301{sign}")) && !nodes.contains("[3300"), "{nodes}");
+    }
 }

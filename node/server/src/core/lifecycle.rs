@@ -41,7 +41,7 @@ impl Core {
         self.watch.forget(session);
         remove_blocked(self, session);
         if let Some(wait) = self.replication.take_wait(session) {
-            self.replication.cancel_unfinished_import(&self.cluster, &wait);
+            self.replication.cancel_unfinished_move(&self.cluster, &wait);
         }
         self.shutdown.forget(session);
         self.update_event_recording();

@@ -157,10 +157,13 @@ impl Replication {
         self.waits.extract_if(.., |wait| wait.session == session).next()
     }
 
-    /// Called when `wait` is over. Cancels a SETSLOT IMPORTING that only the replicas have run: after a failover, they would
-    /// keep the keys of a later atomic migration as if MIGRATE had brought them.
-    pub fn cancel_unfinished_import(&mut self, cluster: &Cluster, wait: &Wait) {
-        let WaitKind::SetSlot { slot, action: SetSlot::Importing(_), .. } = wait.kind else { return };
+    /// Called when `wait` is over. Closes a slot that only the replicas have opened. After a failover, they would refuse its writes
+    /// as interrupted, or keep the keys of a later atomic migration as if MIGRATE had brought them.
+    pub fn cancel_unfinished_move(&mut self, cluster: &Cluster, wait: &Wait) {
+        let WaitKind::SetSlot { slot, action: SetSlot::Importing(_) | SetSlot::Migrating(_), .. } = wait.kind
+        else {
+            return;
+        };
         let is_open = cluster.importing_from(slot).or(cluster.migrating_to(slot)).is_some();
         // A manual failover needs the stream to stand still.
         let may_send = cluster.myself().is_master() && !cluster.is_failing_over();
@@ -327,7 +330,7 @@ pub fn end_wait(core: &mut Core, session: SessionId, refusal: Option<&Error>) ->
     if let Err(error) = refusal.cloned().map_or_else(|| write_result(core, &wait, &mut reply), Err) {
         core.telemetry.reply_error(&mut reply, &error);
     }
-    core.replication.cancel_unfinished_import(&core.cluster, &wait);
+    core.replication.cancel_unfinished_move(&core.cluster, &wait);
     match wait.reply_seq {
         Some(reply_seq) => ingress::answer(core, session, reply_seq, &reply),
         None => core.clients.resume_waiter(session, |output| output.append(&reply)),
