@@ -13,6 +13,9 @@ use crate::state::Cluster;
 /// What has happened to some slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MoveNote {
+    /// The master begins to receive copies of their keys. So it is not importing them by MIGRATE, even if a SETSLOT that it
+    /// has never finished said so.
+    Copying,
     /// This node has sent all their keys, and the master is about to claim them (see `offers`).
     Offered(NodeId),
     /// This node has asked the master for them, and its claim will exceed this epoch.
@@ -36,6 +39,7 @@ impl MoveNote {
     pub fn text(self, slots: &SlotSet) -> String {
         let slots = slot_list(slots);
         match self {
+            MoveNote::Copying => format!("copying - {slots}"),
             MoveNote::Offered(from) => format!("offered {from} {slots}"),
             MoveNote::Requested(by, epoch) => format!("requested {by} {slots} {epoch}"),
             MoveNote::Granted(to) => format!("granted {to} {slots}"),
@@ -58,6 +62,11 @@ impl Cluster {
         let [word, node, slots, ref rest @ ..] = text.split(' ').collect::<Vec<_>>()[..] else { return };
         let Ok(slots) = read_slot_list(slots) else { return };
         match (word, node.parse::<NodeId>()) {
+            ("copying", _) => {
+                if self.slots.importing.extract_if(.., |slot, _| slots.contains(*slot)).count() > 0 {
+                    self.save_later(true);
+                }
+            }
             ("offered", Ok(from)) => {
                 let Some(from) = self.nodes.find(from).or_else(|| self.add_unknown_node(from, now)) else {
                     return;

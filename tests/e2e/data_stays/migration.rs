@@ -171,6 +171,31 @@ fn a_manual_failover_ends_an_import() {
     });
 }
 
+#[test]
+fn an_import_closes_its_slot_on_a_replica_that_has_run_an_interrupted_setslot() {
+    let timeout = ["--cluster-manual-failover-timeout", "1000"];
+    let ([source, target], replicas) = (pair(&timeout), [(); 2].map(|()| ringmaster(1, &timeout)));
+    replicas.iter().for_each(|replica| attach(replica, &target));
+    let [replica, frozen] = &replicas;
+    all_agree(&[&source, &target, replica, frozen]);
+    let is_open = || ask(replica, "CLUSTER NODES").contains(&format!("[{B}-<-"));
+    let (mut client, id) = (Client::connect(target.port), ask(&source, "CLUSTER MYID"));
+    // SETSLOT waits for one replica, and the other cannot win its election without the source.
+    [&source, frozen].map(Process::freeze);
+    send(&mut client, &format!("CLUSTER SETSLOT {B} IMPORTING {id} TIMEOUT 60000"));
+    wait_until("the replica has run it", is_open);
+    assert_eq!(ask(replica, "CLUSTER FAILOVER"), "OK");
+    assert_ne!(client.read().expect("it replies").text(), "OK");
+    assert_eq!(client.line("SET a 1").text(), "OK");
+    [&source, frozen].map(Process::thaw);
+    assert!(is_open());
+    wait_until("the target takes part in migrations", || ask(&target, "CLUSTER INFO").contains("state:ok"));
+    let mut sender = Sender::begin(&source, &target);
+    assert!(sender.run("SET b 1"));
+    wait_until("the replica has the copy", || count(replica, B) == Value::Integer(1));
+    assert!(!is_open(), "after a promotion, it would keep the copy");
+}
+
 /// The stream is sent first, and acknowledged while 64 MiB follow it.
 #[test]
 fn changes_of_consumer_groups_during_a_move_arrive() {

@@ -422,6 +422,7 @@ impl World {
             TransferStep::Pause if slots.iter().any(|slot| brain.is_granted(*slot)) => return None,
             TransferStep::Establish => {
                 self.with(target, |brain, _| _ = brain.forget_offers(&slots.iter().copied().collect()));
+                self.tell_replicas(target, MoveNote::Copying, slots);
                 TransferStep::Pause
             }
             TransferStep::Pause => TransferStep::Paused(now),

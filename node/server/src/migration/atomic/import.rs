@@ -129,6 +129,7 @@ pub fn begin_import(
     if cluster.forget_offers(&slots) {
         replication.send_move_note(cluster, MoveNote::Dropped, &slots);
     }
+    replication.send_move_note(cluster, MoveNote::Copying, &slots);
     writes::delete_slots(core, &slots);
     register_import(core, client.session(), name, source, slots);
     client.begin_import();
