@@ -63,22 +63,31 @@ impl Cluster {
     /// slot to the old master just before the failover.
     pub fn unowned_slots(&self, with_keys: &SlotSet, since: u64) -> UnownedSlots {
         let mut strays = UnownedSlots::default();
-        // `redis-cli --cluster fix` ends the import for a moment, while the owner still waits for these keys.
-        let is_closed =
-            |slot: &Slot| self.importing_from(*slot).is_none() && self.collector_of(*slot).is_none();
-        for slot in with_keys.iter().filter(is_closed) {
+        for slot in with_keys.iter().filter(|slot| self.is_closed(*slot)) {
             strays.has_unconfirmed |= self.slots.given_up.contains(slot);
             let Owner::Node(owner) = self.owner(slot) else { continue };
             let owner = &self.nodes[owner];
             let heard = owner.sibling || owner.data_received > since;
-            let is_open = self.slots.not_claimed.contains(slot) || self.is_offered(slot);
-            if heard && !owner.is_unreachable() && !is_open {
+            if heard && !owner.is_unreachable() && self.has_only_copies(slot) {
                 strays.confirmed.push(slot);
             } else {
                 strays.has_unconfirmed = true;
             }
         }
         strays
+    }
+
+    /// Whether keys of `slot` that this node has from its old master are copies, as far as it has heard.
+    pub fn has_only_copies(&self, slot: Slot) -> bool {
+        matches!(self.owner(slot), Owner::Node(_))
+            && self.is_closed(slot)
+            && !self.slots.not_claimed.contains(slot)
+            && !self.is_offered(slot)
+    }
+
+    /// `redis-cli --cluster fix` ends an import for a moment, while the owner still waits for its keys.
+    fn is_closed(&self, slot: Slot) -> bool {
+        self.importing_from(slot).is_none() && self.collector_of(slot).is_none()
     }
 }
 

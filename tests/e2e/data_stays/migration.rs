@@ -5,7 +5,7 @@ use std::fs;
 
 use kit::{Client, Process, Value, encode, free_ports, ringmaster, wait_until};
 
-use crate::nodes::{Implementation, all_agree, ask, attach};
+use crate::nodes::{Implementation, all_agree, ask, attach, same_data};
 use crate::one_server::{Server, expect, next, send};
 use crate::slot_migration::{migrate, state};
 
@@ -172,23 +172,53 @@ fn a_manual_failover_ends_an_import() {
 }
 
 #[test]
+fn a_successor_imports_a_slot_with_migrate_only_once_the_copies_of_a_failed_import_are_gone() {
+    let ([source, target], replica) = (pair(&[]), Implementation::Ours.empty());
+    attach(&replica, &target);
+    all_agree(&[&source, &target, &replica]);
+    let mut sender = Sender::begin(&source, &target);
+    assert!(sender.run("SET b 1"));
+    wait_until("the replica has the copy", || count(&replica, B) == Value::Integer(1));
+    let line = format!("CLUSTER SETSLOT {B} IMPORTING {}", ask(&source, "CLUSTER MYID"));
+    source.freeze();
+    // The answer of the source to an earlier ping must not arrive after the promotion.
+    wait_until("a ping is unanswered", || {
+        let nodes = ask(&replica, "CLUSTER NODES");
+        nodes.lines().any(|line| line.ends_with(" 0-8191") && line.split(' ').nth(4) != Some("0"))
+    });
+    assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
+    assert_eq!(ask(&replica, &line), format!("TRYAGAIN Hash slot {B} still has keys of a failed import"));
+    source.thaw();
+    wait_until("it imports", || ask(&replica, &line) == "OK");
+    assert_eq!(count(&replica, B), Value::Integer(0));
+}
+
+#[test]
 fn an_import_closes_its_slot_on_a_replica_that_has_run_an_interrupted_setslot() {
-    let timeout = ["--cluster-manual-failover-timeout", "1000"];
-    let ([source, target], replicas) = (pair(&timeout), [(); 2].map(|()| ringmaster(1, &timeout)));
+    let args = ["--cluster-manual-failover-timeout", "2000", "--enable-debug-command", "yes"];
+    let ([source, target], replicas) = (pair(&args), [(); 2].map(|()| ringmaster(1, &args)));
     replicas.iter().for_each(|replica| attach(replica, &target));
     let [replica, frozen] = &replicas;
     all_agree(&[&source, &target, replica, frozen]);
     let is_open = || ask(replica, "CLUSTER NODES").contains(&format!("[{B}-<-"));
-    let (mut client, id) = (Client::connect(target.port), ask(&source, "CLUSTER MYID"));
+    let line = format!("CLUSTER SETSLOT {B} IMPORTING {} TIMEOUT 60000", ask(&source, "CLUSTER MYID"));
     // SETSLOT waits for one replica, and the other cannot win its election without the source.
-    [&source, frozen].map(Process::freeze);
-    send(&mut client, &format!("CLUSTER SETSLOT {B} IMPORTING {id} TIMEOUT 60000"));
-    wait_until("the replica has run it", is_open);
-    assert_eq!(ask(replica, "CLUSTER FAILOVER"), "OK");
-    assert_ne!(client.read().expect("it replies").text(), "OK");
-    assert_eq!(client.line("SET a 1").text(), "OK");
-    [&source, frozen].map(Process::thaw);
-    assert!(is_open());
+    source.freeze();
+    frozen.freeze();
+    wait_until("its client has left during a failover", || {
+        let mut client = Client::connect(target.port);
+        let id = client.line("CLIENT ID").integer();
+        send(&mut client, &line);
+        wait_until("the replica has run it", is_open);
+        assert_eq!(ask(replica, "CLUSTER FAILOVER"), "OK");
+        wait_until("the target has paused", || target.info("paused_reason") != "none");
+        ask(&target, &format!("CLIENT KILL ID {id}"));
+        assert_eq!(ask(&target, "SET a 1"), "OK");
+        same_data(&target, replica);
+        is_open()
+    });
+    source.thaw();
+    frozen.thaw();
     wait_until("the target takes part in migrations", || ask(&target, "CLUSTER INFO").contains("state:ok"));
     let mut sender = Sender::begin(&source, &target);
     assert!(sender.run("SET b 1"));

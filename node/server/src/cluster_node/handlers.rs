@@ -226,6 +226,11 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
     let (slot, action) = core.cluster.read_set_slot(&words[1..], false).map_err(refused)?;
     let keys = core.data.keys().total_in_slot(slot) as u64;
     core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
+    // The copies would count as moved keys, and take the place of those that the source has deleted since.
+    let has_copies = keys > 0 && core.node.promoted_at().is_some() && core.cluster.has_only_copies(slot);
+    if has_copies && matches!(action, SetSlot::Importing(_)) {
+        return Err(Error::text(format!("TRYAGAIN Hash slot {slot} still has keys of a failed import")));
+    }
     let unsynced = unsynced_before(core, slot, action);
     core.replication.stream_set_slot(slot, action);
     let replicas = core.replication.replicas().applying_set_slot();
