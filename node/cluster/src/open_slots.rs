@@ -58,10 +58,10 @@ impl Cluster {
 
     /// Called after a promotion. If the old master did not replicate SETSLOT, imports the slots of other shards in `with_keys`.
     pub fn resume_unannounced_imports(&mut self, with_keys: &SlotSet, now: u64) {
-        let is_silent = |master: &Node| match master.has_sent_packet || master.sibling {
-            // Valkey began to replicate it with the version that has light headers.
-            true => !master.flags.has(Flags::LIGHT_HEADER),
-            false => self.replication.position.generation == 0,
+        // Valkey began to replicate it with the version that has light headers. After a restart, the flags of a failed master are
+        // unknown, but the replication IDs of Ringmaster have a generation.
+        let is_silent = |master: &Node| {
+            !master.flags.has(Flags::LIGHT_HEADER) && self.replication.position.generation == 0
         };
         if !self.predecessor.and_then(|(id, _)| self.find_node(id)).is_some_and(is_silent) {
             return;

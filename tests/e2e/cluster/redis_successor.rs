@@ -1,10 +1,10 @@
-//! A replica takes over from a Redis master that has keys of another shard.
+//! A replica takes over from a Redis or Valkey master that has keys of another shard.
 
-use kit::{Client, Process, Value, has_redis_8_8, wait_until};
+use kit::{Client, Process, has_redis_8_8, wait_until};
 
-use crate::nodes::Implementation::{self, Ours, Redis, Redis8};
+use crate::nodes::Implementation::{self, Ours, Redis, Redis8, Valkey};
 use crate::nodes::{address, all_agree, ask, attach, is_master, manage, same_data};
-use crate::one_server::expect;
+use crate::one_server::{expect, send};
 
 /// A source with five keys in slot 3300, and a target with the slot 0.
 fn masters(kind: Implementation) -> (Process, Process) {
@@ -65,8 +65,33 @@ fn it_keeps_those_that_came_in_the_snapshot() {
     migrated_keys_survive(Redis8, true);
 }
 
+/// Kills the target once its replica has five copies, which must not outlast the promotion.
+fn copies_are_deleted(mut target: Process, replica: &Process) {
+    let has = |count| Client::connect(replica.port).line("CLUSTER COUNTKEYSINSLOT 3300").integer() == count;
+    wait_until("it has the copies", || has(5));
+    target.kill();
+    wait_until("the link has ended", || ask(replica, "CLUSTER NODES").contains("disconnected"));
+    take_over(replica);
+    wait_until("it has deleted them", || has(0));
+}
+
 #[test]
-fn it_deletes_the_copies_of_an_atomic_import() {
+fn it_deletes_the_copies_that_valkey_was_importing() {
+    let (source, target) = masters(Valkey);
+    let (replica, id) = (add_replica(&source, &target), ask(&source, "CLUSTER MYID"));
+    // This client plays a source that never finishes. Only its first command gets a reply.
+    let mut sender = Client::connect(target.port);
+    expect(
+        &mut sender,
+        &format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE 3300 3300"),
+        "+OK",
+    );
+    (0..5).for_each(|i| send(&mut sender, &format!("SET {{b}}{i} 100")));
+    copies_are_deleted(target, &replica);
+}
+
+#[test]
+fn it_deletes_the_copies_that_redis_was_importing() {
     if !has_redis_8_8() {
         return;
     }
@@ -79,11 +104,6 @@ fn it_deletes_the_copies_of_an_atomic_import() {
         let status = || Client::connect(target.port).line("CLUSTER MIGRATION STATUS ALL").to_string();
         wait_until("the keys have come", || status().contains("wait-stream-eof"));
         let replica = early.unwrap_or_else(|| add_replica(&source, &target));
-        let has = |count| {
-            Client::connect(replica.port).line("CLUSTER COUNTKEYSINSLOT 3300") == Value::Integer(count)
-        };
-        wait_until("it has the copies", || has(5));
-        take_over(&replica);
-        wait_until("it has deleted them", || has(0));
+        copies_are_deleted(target, &replica);
     }
 }
