@@ -158,7 +158,7 @@ impl Cluster {
     /// Whether this master may have been replaced while it was down, and most masters have had no chance to tell it. They count
     /// as reachable for the node timeout.
     fn awaits_first_answers(&self) -> bool {
-        self.health.state == State::Fail(DownReason::Starting)
+        !self.is_ok()
             && self.has_replicas()
             && self.myself().serves_slots()
             && !self.config.is_group
