@@ -34,15 +34,21 @@ fn take_over(replica: &Process) {
     wait_until("it is promoted", || is_master(replica));
 }
 
+/// Returns the ID of the source.
+fn move_two_keys(source: &Process, target: &Process) -> String {
+    let [from, to] = [source, target].map(|node| ask(node, "CLUSTER MYID"));
+    assert_eq!(ask(target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}")), "OK");
+    assert_eq!(ask(source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}")), "OK");
+    for i in 0..2 {
+        assert_eq!(ask(source, &format!("MIGRATE 127.0.0.1 {} {{b}}{i} 0 30000", target.port)), "OK");
+    }
+    from
+}
+
 fn migrated_keys_survive(kind: Implementation, joins_late: bool) {
     let (source, target) = masters(kind);
     let early = (!joins_late).then(|| add_replica(&source, &target));
-    let [from, to] = [&source, &target].map(|node| ask(node, "CLUSTER MYID"));
-    assert_eq!(ask(&target, &format!("CLUSTER SETSLOT 3300 IMPORTING {from}")), "OK");
-    assert_eq!(ask(&source, &format!("CLUSTER SETSLOT 3300 MIGRATING {to}")), "OK");
-    for i in 0..2 {
-        assert_eq!(ask(&source, &format!("MIGRATE 127.0.0.1 {} {{b}}{i} 0 30000", target.port)), "OK");
-    }
+    let from = move_two_keys(&source, &target);
     let replica = early.unwrap_or_else(|| add_replica(&source, &target));
     same_data(&target, &replica);
     take_over(&replica);
@@ -53,6 +59,19 @@ fn migrated_keys_survive(kind: Implementation, joins_late: bool) {
     manage(&["fix", &address(&source)]).expect("it is repaired");
     wait_until("no slot is open", || manage(&["check", &address(&source)]).is_ok());
     expect(&mut Client::connect(source.port), "EXISTS {b}0 {b}1 {b}2 {b}3 {b}4", ":5");
+}
+
+#[test]
+fn it_keeps_them_through_a_repair_right_after_its_promotion() {
+    let (source, target) = masters(Redis);
+    let replica = add_replica(&source, &target);
+    let from = move_two_keys(&source, &target);
+    same_data(&target, &replica);
+    // As long as the source is silent, the successor is looking for copies to delete.
+    source.freeze();
+    let steps = ["FAILOVER TAKEOVER", "SETSLOT 3300 STABLE", &format!("SETSLOT 3300 IMPORTING {from}")];
+    Client::connect(replica.port).lines(steps.map(|words| format!("CLUSTER {words}")));
+    expect(&mut Client::connect(replica.port), "CLUSTER COUNTKEYSINSLOT 3300", ":2");
 }
 
 #[test]

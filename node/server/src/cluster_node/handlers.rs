@@ -211,6 +211,7 @@ fn run_on_cluster(
     {
         writes::invalidate_missing_keys(core, slot);
     }
+    core.node.note_imports(&core.cluster);
     core.cluster.command(words, &CoreKeys(&core.data), client, core.env.bus_now())
 }
 
@@ -227,7 +228,8 @@ pub fn replicate_set_slot(core: &mut Core, words: &[&str], waiter: Option<Sessio
     let keys = core.data.keys().total_in_slot(slot) as u64;
     core.cluster.check_set_slot(slot, action, keys, false).map_err(refused)?;
     // The copies would count as moved keys, and take the place of those that the source has deleted since.
-    let has_copies = keys > 0 && core.node.promoted_at().is_some() && core.cluster.has_only_copies(slot);
+    let has_copies =
+        keys > 0 && core.node.may_have_inherited_copies(slot) && core.cluster.has_only_copies(slot);
     if has_copies && matches!(action, SetSlot::Importing(_)) {
         return Err(Error::text(format!("TRYAGAIN Hash slot {slot} still has keys of a failed import")));
     }

@@ -34,6 +34,8 @@ pub use seeds::meet_seeds;
 use crate::cluster_node::bus::Bus;
 use crate::cluster_node::nodes_file_state::NodesFile;
 use crate::cluster_node::slots_reply::SlotsReply;
+use base::Slot;
+use cluster::{Cluster, SlotSet};
 use runtime::log::{self, Level};
 
 /// A core as a cluster node.
@@ -51,6 +53,8 @@ pub struct ClusterNode {
     /// When this replica was promoted, in bus time (ms). Reset to `None` once all keys in slots that this node does not
     /// own are accounted for.
     promoted_at: Option<u64>,
+    /// The slots that it has been importing with MIGRATE since then.
+    imports_since_promotion: SlotSet,
     /// When `cluster-seeds` may be looked up next, in bus time (ms); 0 before the first lookup.
     seeds_due: u64,
     /// The last reply to CLUSTER SLOTS.
@@ -80,7 +84,20 @@ impl ClusterNode {
 
     /// Notes that this node has replaced its master at bus time `now`.
     pub fn note_promotion(&mut self, now: u64) {
-        self.promoted_at = Some(now);
+        (self.promoted_at, self.imports_since_promotion) = (Some(now), SlotSet::default());
+    }
+
+    /// Called before a command that may close an import. `redis-cli --cluster fix` does that before it moves the keys back.
+    pub fn note_imports(&mut self, cluster: &Cluster) {
+        if self.promoted_at.is_some() {
+            let imports = cluster.open_slots().filter(|slot| cluster.importing_from(*slot).is_some());
+            imports.for_each(|slot| _ = self.imports_since_promotion.insert(slot));
+        }
+    }
+
+    /// Whether keys of `slot` may be the rest of an atomic import of the old master.
+    pub fn may_have_inherited_copies(&self, slot: Slot) -> bool {
+        self.promoted_at.is_some() && !self.imports_since_promotion.contains(slot)
     }
 
     /// Notes that all keys of the old master's imports are accounted for, or that this node is a replica again.

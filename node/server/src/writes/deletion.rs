@@ -117,8 +117,9 @@ pub fn delete_slots(core: &mut Core, slots: &SlotSet) {
 /// After a failover at `since`: deletes the keys of slots that the old master was importing and that never became its
 /// own. The slots that this node is `importing` stay. Returns whether the owner of every slot with keys is now certain.
 pub fn delete_unowned_keys(core: &mut Core, since: u64, importing: &SlotSet) -> bool {
-    let Core { cluster, data, .. } = &*core;
-    let with_keys = data.keys().all_slots_with_keys().filter(|slot| !importing.contains(*slot)).collect();
+    let Core { cluster, data, node, .. } = &*core;
+    let is_suspect = |slot: &Slot| node.may_have_inherited_copies(*slot) && !importing.contains(*slot);
+    let with_keys = data.keys().all_slots_with_keys().filter(is_suspect).collect();
     let unowned = cluster.unowned_slots(&with_keys, since);
     if !unowned.confirmed.is_empty() {
         probe::mark(Mark::SuccessorDeletesImportedKeys);
