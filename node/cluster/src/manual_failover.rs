@@ -192,6 +192,13 @@ impl Cluster {
         if self.nodes[sender].master != Some(self.me) || self.myself().is_replica() {
             return;
         }
+        // Redis 8 knows nothing of the import, and hides the keys of other shards from a repair.
+        if self.nodes[sender].secret.is_some() && !self.slots.importing.is_empty() {
+            let label = self.nodes[sender].label();
+            return self.log_warning(format!(
+                "Manual failover to replica {label} refused: it would lose the keys of the slots that I'm importing."
+            ));
+        }
         self.manual.is_optional = header.own_flags & own_flag::OPTIONAL != 0 && !self.manual.in_progress();
         // A pause in force goes on: a replica may have its offset already, and would lose any later write.
         self.manual.end = now + self.config.manual_failover_timeout;

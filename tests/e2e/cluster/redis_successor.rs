@@ -67,8 +67,6 @@ fn it_keeps_them_through_a_repair_right_after_its_promotion() {
     let replica = add_replica(&source, &target);
     let from = move_two_keys(&source, &target);
     same_data(&target, &replica);
-    // As long as the source is silent, the successor is looking for copies to delete.
-    source.freeze();
     let steps = ["FAILOVER TAKEOVER", "SETSLOT 3300 STABLE", &format!("SETSLOT 3300 IMPORTING {from}")];
     Client::connect(replica.port).lines(steps.map(|words| format!("CLUSTER {words}")));
     expect(&mut Client::connect(replica.port), "CLUSTER COUNTKEYSINSLOT 3300", ":2");
@@ -82,6 +80,19 @@ fn it_keeps_the_keys_that_migrate_has_brought() {
 #[test]
 fn it_keeps_those_that_came_in_the_snapshot() {
     migrated_keys_survive(Redis8, true);
+}
+
+#[test]
+fn a_target_does_not_make_way_for_redis_8_during_migrate() {
+    let (source, old) = masters(Redis8);
+    let successor = add_replica(&source, &old);
+    take_over(&successor);
+    all_agree(&[&source, &old, &successor]);
+    move_two_keys(&source, &successor);
+    wait_until("it follows its successor", || old.info("master_link_status") == "up");
+    assert_eq!(ask(&old, "CLUSTER FAILOVER"), "OK");
+    wait_until("it has refused", || successor.log().contains("refused: it would lose the keys"));
+    assert!(is_master(&successor));
 }
 
 /// Kills the target once its replica has five copies, which must not outlast the promotion.
