@@ -10,7 +10,6 @@ use base::{NodeId, Slot};
 use crate::effects::{Effect, Save};
 use crate::node::{Flags, Node, NodeIndex};
 use crate::slot_commands::SetSlot;
-use crate::slot_set::SlotSet;
 use crate::state::Cluster;
 
 /// A migrating or importing slot.
@@ -57,7 +56,8 @@ impl Cluster {
     }
 
     /// Called after a promotion. If the old master did not replicate SETSLOT, imports the slots of other shards in `with_keys`.
-    pub fn resume_unannounced_imports(&mut self, with_keys: &SlotSet, now: u64) {
+    pub fn resume_unannounced_imports(&mut self, with_keys: impl Iterator<Item = Slot>, now: u64) {
+        let copies = std::mem::take(&mut self.slots.copies);
         // Valkey began to replicate it with the version that has light headers. After a restart, the flags of a failed master are
         // unknown, but the replication IDs of Ringmaster have a generation.
         let is_silent = |master: &Node| {
@@ -66,7 +66,7 @@ impl Cluster {
         if !self.predecessor.and_then(|(id, _)| self.find_node(id)).is_some_and(is_silent) {
             return;
         }
-        for slot in with_keys.iter() {
+        for slot in with_keys.filter(|slot| !copies.contains(*slot)) {
             let Some(owner) = self.slots.owner(slot).filter(|_| self.has_left_shard(slot)) else { continue };
             self.log_warning(format!(
                 "My old primary was importing slot {slot} from node {}. redis-cli --cluster fix finishes that.",

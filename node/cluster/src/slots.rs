@@ -10,6 +10,7 @@ use std::ops::Range;
 
 use base::{NodeId, SLOT_COUNT, Slot};
 
+use crate::copies::Copies;
 use crate::grants::Grant;
 use crate::imports::Import;
 use crate::node::{Flags, NodeIndex};
@@ -69,6 +70,8 @@ pub(crate) struct Slots {
     pub(crate) recent_imports: BTreeMap<Slot, Import>,
     /// Slots that this node has handed over to a sibling, by its config epoch at that time.
     pub(crate) handed_over: BTreeMap<u64, SlotSet>,
+    /// Which keys of this replica are only copies.
+    pub(crate) copies: Copies,
     /// Slots that this node's master was about to claim.
     pub(crate) offers: BTreeMap<Slot, Offer>,
     /// When this master has learned that it was replaced, until its successor can have no offers left.
@@ -104,6 +107,7 @@ impl Slots {
             in_contact_since: None,
             contact: None,
             outranked: None,
+            copies: Copies::default(),
             offers: BTreeMap::new(),
             replaced_at: None,
             outdated_until: 0,

@@ -517,6 +517,9 @@ impl Cluster {
         let mine = [Some(self.me), self.nodes[self.me].master];
         let slots: Vec<Slot> =
             released.into_iter().filter(|(_, owner)| mine.contains(&Some(*owner))).map(|(s, _)| s).collect();
+        if self.myself().is_replica() {
+            self.slots.copies.note_released(&slots);
+        }
         if !slots.is_empty() {
             self.effects.push_back(Effect::SlotsReleased(slots));
         }

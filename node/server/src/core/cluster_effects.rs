@@ -148,8 +148,8 @@ impl Core {
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);
-                let with_keys = self.replication.without_leftovers(self.data.keys().all_slots_with_keys());
-                self.cluster.resume_unannounced_imports(&with_keys, self.env.bus_now());
+                let with_keys = self.data.keys().all_slots_with_keys();
+                self.cluster.resume_unannounced_imports(with_keys, self.env.bus_now());
                 scripts::abort_for_promotion(self);
                 replication::unfollow(self);
                 // The old master may have synced keys that it had imported.
@@ -162,7 +162,6 @@ impl Core {
             Effect::Module { .. } => {}
             Effect::SlotsReleased(slots) => {
                 self.telemetry.reset_slots(&slots);
-                self.replication.note_released_slots(&slots);
                 pubsub::slots_released(self, &slots);
                 // A client of a core's own port gets a redirection instead.
                 if self.env.process().has_ingress() {

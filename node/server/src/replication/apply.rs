@@ -208,7 +208,7 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
         // A master tells its replicas how its imports go on. Their keys come, and go again, by other commands.
         (Run::Server(ServerCommand::ClusterSyncslots), _) => {
             if args.len() == 5 && args.is(2, "conf") && args.is(3, "asm-task") {
-                core.replication.leftovers.note_task(args[4]);
+                core.cluster.copies_mut().note_task(&String::from_utf8_lossy(args[4]));
             }
         }
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
@@ -236,7 +236,7 @@ fn apply_one(core: &mut Core, client: &mut Client, command: CommandRef, args: &A
         KeySlots::In(slot) => Some(slot),
     };
     if let Some(slot) = slot {
-        core.replication.leftovers.note_command(slot, || core.data.keys().total_in_slot(slot) == 0);
+        core.cluster.copies_mut().note_command(slot, || core.data.keys().total_in_slot(slot) == 0);
     }
     if command.has(WRITE) {
         check_disk(core);

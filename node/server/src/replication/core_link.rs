@@ -16,7 +16,6 @@ use crate::client::connection::Client;
 use crate::core::Core;
 use crate::replication::apply::receive_stream;
 use crate::replication::connect::{Connection, Ended, LinkTask, load_failed};
-use crate::replication::leftovers::Leftovers;
 use crate::replication::replicas::{KEEPS_FILES, NODE_CAPABILITY};
 use crate::replication::role::role_changed;
 use crate::replication::upstream::Lineage;
@@ -128,7 +127,7 @@ async fn install(
     core.close_gate();
     let now = core.env.bus_now();
     core.cluster.load_open_slots(staged.open_slots(), now).map_err(load_failed)?;
-    core.replication.leftovers = Leftovers::of_snapshot(staged.redis_task().as_bytes());
+    *core.cluster.copies_mut() = cluster::Copies::of_snapshot(staged.redis_task());
     core.replication.disconnect_replicas(&mut core.clients);
     routine!("PRIMARY <-> REPLICA sync: Flushing old data");
     core.replication.process.demotions().note_sync(Some(core.env.index()), true);

@@ -17,7 +17,7 @@
 //!
 //! - `upstream`: the state of the link to the master.
 //! - `connect`: the steps of such a link, for a core and for the process. `core_link` takes them for a core.
-//! - `apply`: runs the master's commands. `leftovers`: the keys that a successor of Redis does not keep.
+//! - `apply`: runs the master's commands.
 //! - `overruled`: keeps the files of a replica whose master has restarted from data that may be older.
 //!
 //! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
@@ -33,7 +33,6 @@ mod feed;
 mod full_sync;
 pub mod handlers;
 pub mod info;
-mod leftovers;
 mod limits;
 mod moves;
 mod overruled;
@@ -81,7 +80,6 @@ use crate::process::env::Env;
 use crate::process::random_u64;
 use crate::replication::apply::Inbound;
 use crate::replication::full_sync::FullSyncs;
-use crate::replication::leftovers::Leftovers;
 use crate::replication::process::ProcessReplication;
 use crate::replication::replicas::{Replica, Replicas};
 use crate::replication::synchronous::Synchronous;
@@ -122,7 +120,6 @@ pub struct Replication {
     upstream: Option<Upstream>,
     /// Bytes from the master that are not applied yet.
     inbound: Inbound,
-    leftovers: Leftovers,
     /// Clients blocked by WAIT, WAITAOF or a replicated SETSLOT.
     waits: Vec<Wait>,
     /// Set while this master replicates synchronously.
@@ -169,7 +166,6 @@ impl Replication {
             full_sync: FullSyncs::default(),
             upstream: None,
             inbound: Inbound::default(),
-            leftovers: Leftovers::default(),
             waits: Vec::new(),
             synchronous: None,
             unconfirmed: Unconfirmed::default(),

@@ -63,19 +63,6 @@ impl Replication {
         }
     }
 
-    /// Notes that `slots` have left this node's shard. A replica has their keys until its master deletes them.
-    pub fn note_released_slots(&mut self, slots: &[Slot]) {
-        if self.is_replica() {
-            self.leftovers.note_released(slots);
-        }
-    }
-
-    /// Called at a promotion. Returns the slots among `with_keys` whose keys may be on no other shard.
-    pub fn without_leftovers(&mut self, with_keys: impl Iterator<Item = Slot>) -> SlotSet {
-        let leftovers = std::mem::take(&mut self.leftovers);
-        with_keys.filter(|slot| !leftovers.contains(*slot)).collect()
-    }
-
     fn feed_note(&mut self, note: MoveNote, slots: &SlotSet) {
         let (text, mut command) = (note.text(slots), Vec::new());
         let words = [&NOTE[..], &[&text]].concat();

@@ -4,36 +4,38 @@
 //! brought, which are nowhere else. The exceptions are noted here: an atomic import, and a slot that has left the shard.
 
 use base::Slot;
-use cluster::SlotSet;
-use resp::parse_integer;
+
+use crate::nodes_conf::read_slot_list;
+use crate::slot_set::SlotSet;
+use crate::state::Cluster;
 
 /// The slots whose keys a successor must not keep, unless it owns them.
-#[derive(Default)]
-pub struct Leftovers {
+#[derive(Debug, Default)]
+pub struct Copies {
     /// Those that the master is importing atomically.
     importing: SlotSet,
     /// Those whose keys the master has yet to delete, unless they have stayed in the shard.
     outdated: SlotSet,
 }
 
-impl Leftovers {
-    /// The leftovers in a snapshot that describes this `task`.
-    pub fn of_snapshot(task: &[u8]) -> Leftovers {
-        Leftovers { importing: running_import(task).unwrap_or_default(), outdated: SlotSet::default() }
+impl Copies {
+    /// The copies in a snapshot that describes this `task`.
+    pub fn of_snapshot(task: &str) -> Copies {
+        Copies { importing: running_import(task).unwrap_or_default(), outdated: SlotSet::default() }
     }
 
-    pub fn contains(&self, slot: Slot) -> bool {
+    pub(crate) fn contains(&self, slot: Slot) -> bool {
         self.importing.contains(slot) || self.outdated.contains(slot)
     }
 
     /// Notes the new state of the master's atomic migration. Redis runs one at a time.
-    pub fn note_task(&mut self, task: &[u8]) {
+    pub fn note_task(&mut self, task: &str) {
         self.outdated = self.outdated.union(&self.importing);
         self.importing = running_import(task).unwrap_or_default();
     }
 
     /// Notes that `slots` have left the shard.
-    pub fn note_released(&mut self, slots: &[Slot]) {
+    pub(crate) fn note_released(&mut self, slots: &[Slot]) {
         slots.iter().for_each(|slot| _ = self.outdated.insert(*slot));
     }
 
@@ -47,20 +49,21 @@ impl Leftovers {
 }
 
 /// The slots of a task of Redis 8.4, if it is an unfinished import. Its form is `ID:SOURCE:TARGET:import:STATE:1-5 9-9`.
-fn running_import(task: &[u8]) -> Option<SlotSet> {
-    let mut fields = task.rsplit(|byte| *byte == b':');
+fn running_import(task: &str) -> Option<SlotSet> {
+    let mut fields = task.rsplit(':');
     let (ranges, state, operation) = (fields.next()?, fields.next()?, fields.next()?);
-    if operation != b"import" || matches!(state, b"completed" | b"failed" | b"canceled") {
+    if operation != "import" || matches!(state, "completed" | "failed" | "canceled") {
         return None;
     }
-    let slot = |word: &[u8]| Slot::new(parse_integer(word)?.try_into().ok()?);
-    let mut slots = SlotSet::default();
-    for range in ranges.split(|byte| *byte == b' ') {
-        let mut ends = range.split(|byte| *byte == b'-');
-        let (first, last) = (slot(ends.next()?)?, slot(ends.next()?)?);
-        (first <= last).then(|| slots.extend(first, last))?;
+    read_slot_list(&ranges.replace(' ', ",")).ok()
+}
+
+impl Cluster {
+    /// For what this replica learns from the snapshot and the stream of its master.
+    #[inline]
+    pub fn copies_mut(&mut self) -> &mut Copies {
+        &mut self.slots.copies
     }
-    Some(slots)
 }
 
 #[cfg(test)]
@@ -73,13 +76,13 @@ mod tests {
 
     #[test]
     fn the_keys_of_an_atomic_import_are_copies_until_their_slot_has_been_empty() {
-        let mut leftovers = Leftovers::of_snapshot(b"t:a:b:import:accumulate-buffer:1-5 9-9");
-        leftovers.note_command(slot(5), || true);
-        assert_eq!([0, 5, 6, 9].map(|n| leftovers.contains(slot(n))), [false, true, false, true]);
-        leftovers.note_task(b"t:a:b:import:failed:1-5 9-9");
-        leftovers.note_command(slot(5), || true);
-        leftovers.note_command(slot(9), || false);
-        assert_eq!([5, 9].map(|n| leftovers.contains(slot(n))), [false, true]);
+        let mut copies = Copies::of_snapshot("t:a:b:import:accumulate-buffer:1-5 9-9");
+        copies.note_command(slot(5), || true);
+        assert_eq!([0, 5, 6, 9].map(|n| copies.contains(slot(n))), [false, true, false, true]);
+        copies.note_task("t:a:b:import:failed:1-5 9-9");
+        copies.note_command(slot(5), || true);
+        copies.note_command(slot(9), || false);
+        assert_eq!([5, 9].map(|n| copies.contains(slot(n))), [false, true]);
     }
 
     #[test]
@@ -91,6 +94,6 @@ mod tests {
             "import:none:5-1",
             "import:none:1-16384",
         ];
-        assert_eq!(tasks.map(|task| running_import(task.as_bytes())), [const { None }; 5]);
+        assert_eq!(tasks.map(running_import), [const { None }; 5]);
     }
 }
