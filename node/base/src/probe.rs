@@ -127,6 +127,8 @@ marks! {
     IngressLeavesOutCopies,
     /// The ingress answers TRYAGAIN instead of ASK, because the target may have copies of other keys.
     IngressWithholdsAsk,
+    /// A replica redirects a read, because it is still applying the import of that slot.
+    ReplicaIsBehindImport,
     /// MIGRATE sends keys to a shard whose old master is not known as a replica yet.
     MigrateMeetsTwoMasters,
     /// MIGRATE asks a process without replicas to sync the keys.

@@ -42,6 +42,7 @@ impl Cluster {
             self.set_goal(master, replication.master_last_seen);
         }
         self.check_goal();
+        self.slots.copies.note_offset(replication.offset);
     }
 
     /// Notes the offset that `master` has announced last, as that of the time `at`.

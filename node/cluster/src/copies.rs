@@ -1,27 +1,32 @@
-//! Which keys of other shards are only copies, on the replica of a Redis master.
+//! Which keys of a replica are only copies of keys that another shard has, or had.
+//!
+//! An atomic import brings large values in pieces. A replica that lags can hear on the bus that its master has the slots, while
+//! it is still applying these pieces. It then leaves the reads to its master.
 //!
 //! Redis does not replicate CLUSTER SETSLOT. So its successor takes the keys of another shard's slot for those that MIGRATE has
-//! brought, which are nowhere else. The exceptions are noted here: an atomic import, and a slot that has left the shard.
+//! brought, which are nowhere else. The exceptions are an atomic import, and a slot that has left the shard.
 
 use base::Slot;
 
 use crate::nodes_conf::read_slot_list;
-use crate::slot_set::SlotSet;
+use crate::slot_set::{SlotBits, SlotSet, slots_of};
 use crate::state::Cluster;
 
-/// The slots whose keys a successor must not keep, unless it owns them.
+/// The slots that have copies.
 #[derive(Debug, Default)]
 pub struct Copies {
     /// Those that the master is importing atomically.
     importing: SlotSet,
     /// Those whose keys the master has yet to delete, unless they have stayed in the shard.
     outdated: SlotSet,
+    /// An offset of the master, and the slots of `importing` that it owned by then.
+    claim: Option<(i64, SlotSet)>,
 }
 
 impl Copies {
     /// The copies in a snapshot that describes this `task`.
     pub fn of_snapshot(task: &str) -> Copies {
-        Copies { importing: running_import(task).unwrap_or_default(), outdated: SlotSet::default() }
+        Copies { importing: running_import(task).unwrap_or_default(), ..Copies::default() }
     }
 
     pub(crate) fn contains(&self, slot: Slot) -> bool {
@@ -32,6 +37,32 @@ impl Copies {
     pub fn note_task(&mut self, task: &str) {
         self.outdated = self.outdated.union(&self.importing);
         self.importing = running_import(task).unwrap_or_default();
+    }
+
+    /// Notes that the master begins an atomic import of `slots`.
+    pub fn note_import(&mut self, slots: &SlotSet) {
+        (self.importing, self.claim) = (self.importing.union(slots), None);
+    }
+
+    /// Notes that all keys of `slots` have arrived.
+    pub(crate) fn note_complete(&mut self, slots: &SlotSet) {
+        slots.iter().for_each(|slot| _ = self.importing.remove(slot));
+    }
+
+    /// Notes that the master had the slots `owned` at `offset`. The stream alone would not do: an import has no end there if
+    /// its target fails, and its slots can reach the shard in another way.
+    pub(crate) fn note_claim(&mut self, offset: i64, owned: &SlotBits) {
+        if !self.importing.is_empty() {
+            let slots = slots_of(owned).filter(|slot| self.importing.contains(*slot));
+            self.claim = Some((offset, slots.collect()));
+        }
+    }
+
+    /// Notes that this replica has applied the stream up to `offset`.
+    pub(crate) fn note_offset(&mut self, offset: i64) {
+        if let Some((_, slots)) = self.claim.take_if(|(claimed_at, _)| *claimed_at <= offset) {
+            self.note_complete(&slots);
+        }
     }
 
     /// Notes that `slots` have left the shard.
@@ -59,6 +90,11 @@ fn running_import(task: &str) -> Option<SlotSet> {
 }
 
 impl Cluster {
+    /// Whether this replica may lack keys of `slot`, or have only a part of a value.
+    pub fn is_being_copied(&self, slot: Slot) -> bool {
+        self.slots.copies.importing.contains(slot)
+    }
+
     /// For what this replica learns from the snapshot and the stream of its master.
     #[inline]
     pub fn copies_mut(&mut self) -> &mut Copies {
@@ -83,6 +119,18 @@ mod tests {
         copies.note_command(slot(5), || true);
         copies.note_command(slot(9), || false);
         assert_eq!([5, 9].map(|n| copies.contains(slot(n))), [false, true]);
+    }
+
+    #[test]
+    fn an_import_without_an_end_lasts_until_the_offset_of_a_claim() {
+        let (mut copies, slots) = (Copies::default(), |list| read_slot_list(list).expect("slots"));
+        copies.note_import(&slots("1-3"));
+        copies.note_complete(&slots("3"));
+        copies.note_claim(100, &slots("2-9").bits());
+        copies.note_offset(99);
+        assert_eq!(copies.importing, slots("1-2"));
+        copies.note_offset(100);
+        assert_eq!(copies.importing, slots("1"));
     }
 
     #[test]

@@ -63,11 +63,13 @@ impl Cluster {
         let Ok(slots) = read_slot_list(slots) else { return };
         match (word, node.parse::<NodeId>()) {
             ("copying", _) => {
+                self.slots.copies.note_import(&slots);
                 if self.slots.importing.extract_if(.., |slot, _| slots.contains(*slot)).count() > 0 {
                     self.save_later(true);
                 }
             }
             ("offered", Ok(from)) => {
+                self.slots.copies.note_complete(&slots);
                 let Some(from) = self.nodes.find(from).or_else(|| self.add_unknown_node(from, now)) else {
                     return;
                 };

@@ -201,8 +201,11 @@ impl Cluster {
         self.todo.failover |=
             self.election.is_scheduled() && self.nodes[sender].master == self.myself().master;
         let paused = header.message_flags & message_flag::PAUSED != 0;
-        if paused && self.nodes[self.me].master == Some(sender) && via != Source::Relay {
-            self.master_paused_at(header.offset as i64);
+        if self.nodes[self.me].master == Some(sender) && via != Source::Relay {
+            self.slots.copies.note_claim(header.offset as i64, header.slots);
+            if paused {
+                self.master_paused_at(header.offset as i64);
+            }
         }
     }
 

@@ -262,6 +262,15 @@ fn route_slow_path<'a>(
     }
     match owner {
         Owner::Me => Route::Here,
+        Owner::Node(node)
+            if readonly
+                && cluster.is_being_copied(slot)
+                && cluster.is_mine_or_my_masters(slot)
+                && !command.has(table::PUBSUB) =>
+        {
+            probe::mark(Mark::ReplicaIsBehindImport);
+            Route::Node(node)
+        }
         Owner::Node(_)
             if (readonly && reads(command) || command.has(table::PUBSUB))
                 && cluster.is_mine_or_my_masters(slot) =>

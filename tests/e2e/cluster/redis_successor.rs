@@ -1,4 +1,4 @@
-//! A replica takes over from a Redis or Valkey master that has keys of another shard.
+//! The replica of a Redis or Valkey master that has keys of another shard: what it serves, and what it keeps when it takes over.
 
 use kit::{Client, Process, has_redis_8_8, wait_until};
 
@@ -95,28 +95,45 @@ fn a_target_does_not_make_way_for_redis_8_during_migrate() {
     assert!(is_master(&successor));
 }
 
+fn await_copies(replica: &Process, count: i64) {
+    let counted = || Client::connect(replica.port).line("CLUSTER COUNTKEYSINSLOT 3300").integer();
+    wait_until(&format!("it has {count} copies"), || counted() == count);
+}
+
 /// Kills the target once its replica has five copies, which must not outlast the promotion.
 fn copies_are_deleted(mut target: Process, replica: &Process) {
-    let has = |count| Client::connect(replica.port).line("CLUSTER COUNTKEYSINSLOT 3300").integer() == count;
-    wait_until("it has the copies", || has(5));
+    await_copies(replica, 5);
     target.kill();
     wait_until("the link has ended", || ask(replica, "CLUSTER NODES").contains("disconnected"));
     take_over(replica);
-    wait_until("it has deleted them", || has(0));
+    await_copies(replica, 0);
 }
 
-#[test]
-fn it_deletes_the_copies_that_valkey_was_importing() {
-    let (source, target) = masters(Valkey);
-    let (replica, id) = (add_replica(&source, &target), ask(&source, "CLUSTER MYID"));
-    // This client plays a source that never finishes. Only its first command gets a reply.
-    let mut sender = Client::connect(target.port);
+/// Returns a client that plays the source. Only its first command gets a reply.
+fn begin_valkey_import(source: &Process, target: &Process) -> Client {
+    let (mut sender, id) = (Client::connect(target.port), ask(source, "CLUSTER MYID"));
     expect(
         &mut sender,
         &format!("CLUSTER SYNCSLOTS ESTABLISH SOURCE {id} NAME {id} SLOTSRANGE 3300 3300"),
         "+OK",
     );
     (0..5).for_each(|i| send(&mut sender, &format!("SET {{b}}{i} 100")));
+    sender
+}
+
+/// The source sends the keys, but does not end its stream while the failpoint is set.
+fn begin_redis_import(source: &Process, target: &Process) {
+    assert_eq!(ask(source, "DEBUG ASM-FAILPOINT migrate-main-channel handoff-prep"), "OK");
+    ask(target, "CLUSTER MIGRATION IMPORT 3300 3300");
+    let status = || Client::connect(target.port).line("CLUSTER MIGRATION STATUS ALL").to_string();
+    wait_until("the keys have come", || status().contains("wait-stream-eof"));
+}
+
+#[test]
+fn it_deletes_the_copies_that_valkey_was_importing() {
+    let (source, target) = masters(Valkey);
+    let replica = add_replica(&source, &target);
+    let _sender = begin_valkey_import(&source, &target);
     copies_are_deleted(target, &replica);
 }
 
@@ -128,12 +145,49 @@ fn it_deletes_the_copies_that_redis_was_importing() {
     for joins_late in [false, true] {
         let (source, target) = masters(Redis8);
         let early = (!joins_late).then(|| add_replica(&source, &target));
-        // The source then sends the keys, but never ends its stream.
-        assert_eq!(ask(&source, "DEBUG ASM-FAILPOINT migrate-main-channel handoff-prep"), "OK");
-        ask(&target, "CLUSTER MIGRATION IMPORT 3300 3300");
-        let status = || Client::connect(target.port).line("CLUSTER MIGRATION STATUS ALL").to_string();
-        wait_until("the keys have come", || status().contains("wait-stream-eof"));
+        begin_redis_import(&source, &target);
         let replica = early.unwrap_or_else(|| add_replica(&source, &target));
         copies_are_deleted(target, &replica);
     }
+}
+
+/// The replica loses its link before `finish` appends a piece to a string and completes the import.
+fn reads_wait_for_the_whole_value(target: &Process, replica: &Process, finish: impl FnOnce()) {
+    await_copies(replica, 5);
+    assert_eq!(ask(target, "ACL SETUSER default -psync -sync"), "OK");
+    Client::connect(target.port).line("CLIENT KILL TYPE REPLICA");
+    finish();
+    wait_until("it has heard the claim", || ask(replica, "CLUSTER NODES").contains("connected 0 3300"));
+    let mut reader = Client::connect(replica.port);
+    expect(&mut reader, "READONLY", "+OK");
+    expect(&mut reader, "GET {b}0", &format!("-MOVED 3300 {}", address(target)));
+    assert_eq!(ask(target, "ACL SETUSER default +psync +sync"), "OK");
+    wait_until("it has caught up", || reader.line("GET {b}0").to_string().contains("100200"));
+}
+
+#[test]
+fn it_redirects_reads_while_it_is_behind_an_import_of_valkey() {
+    let (source, target) = masters(Valkey);
+    let replica = add_replica(&source, &target);
+    let mut sender = begin_valkey_import(&source, &target);
+    reads_wait_for_the_whole_value(&target, &replica, || {
+        send(&mut sender, "APPEND {b}0 200");
+        for word in ["ACK", "SNAPSHOT-EOF", "PAUSED", "FAILOVER-GRANTED"] {
+            send(&mut sender, &format!("CLUSTER SYNCSLOTS {word}"));
+        }
+    });
+}
+
+#[test]
+fn it_redirects_reads_while_it_is_behind_an_import_of_redis() {
+    if !has_redis_8_8() {
+        return;
+    }
+    let (source, target) = masters(Redis8);
+    let replica = add_replica(&source, &target);
+    begin_redis_import(&source, &target);
+    reads_wait_for_the_whole_value(&target, &replica, || {
+        expect(&mut Client::connect(source.port), "APPEND {b}0 200", ":6");
+        Client::connect(source.port).call(&["DEBUG", "ASM-FAILPOINT", "", ""]);
+    });
 }

@@ -22,6 +22,7 @@ use crate::client::exec_context::ExecContext;
 use crate::client::input::{Input, Next};
 use crate::client::transaction::Queued;
 use crate::core::Core;
+use crate::migration::handlers::read_establish;
 use crate::process::env::Env;
 use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
@@ -209,6 +210,10 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
         (Run::Server(ServerCommand::ClusterSyncslots), _) => {
             if args.len() == 5 && args.is(2, "conf") && args.is(3, "asm-task") {
                 core.cluster.copies_mut().note_task(&String::from_utf8_lossy(args[4]));
+            } else if args.is(2, "establish")
+                && let Ok((_, _, slots)) = read_establish(args)
+            {
+                core.cluster.copies_mut().note_import(&slots);
             }
         }
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),

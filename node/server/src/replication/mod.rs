@@ -54,8 +54,7 @@ pub use apply::{
     ack_command, apply_kept_stream, finish_kept_stream, is_not_understood, is_stream_stuck,
     panic_if_configured, receive_stream, report_progress,
 };
-use base::NodeId;
-use cluster::SlotSet;
+use cluster::{MoveNote, SlotSet};
 pub use connect::{Connection, Ended, LinkTask};
 pub use core_link::{forget_client, reconnect};
 pub use cron::{abort_lost_full_sync, cron};
@@ -130,8 +129,8 @@ pub struct Replication {
     has_new_writes: bool,
     /// The replies that have not left can no longer be confirmed.
     has_lost_replies: bool,
-    /// The slots of running imports that the replicas have been offered, with their sources.
-    open_offers: Vec<(NodeId, SlotSet)>,
+    /// What the replicas have been told about the running imports.
+    import_notes: Vec<(MoveNote, SlotSet)>,
     /// When this node has last stopped acknowledging the stream of a master. A restart does that too.
     stream_ended: Instant,
     /// Until when a former master of this node may have a lease, on the clock of the cluster bus.
@@ -171,7 +170,7 @@ impl Replication {
             unconfirmed: Unconfirmed::default(),
             has_new_writes: false,
             has_lost_replies: false,
-            open_offers: Vec::new(),
+            import_notes: Vec::new(),
             stream_ended: Instant::now(),
             silent_until_ms: 0,
             disk_warned_ms: 0,

@@ -30,8 +30,8 @@ impl Replication {
 
     /// Tells the replicas what has happened to `slots`. Returns the offset at which they know it.
     pub fn send_move_note(&mut self, cluster: &Cluster, note: MoveNote, slots: &SlotSet) -> u64 {
-        if let MoveNote::Offered(source) = note {
-            self.open_offers.push((source, slots.clone()));
+        if matches!(note, MoveNote::Copying | MoveNote::Offered(_)) {
+            self.import_notes.push((note, slots.clone()));
         }
         if cluster.has_replicas() {
             self.feed_note(note, slots);
@@ -42,11 +42,11 @@ impl Replication {
     }
 
     /// Called at the end of an import of `slots`.
-    pub fn end_offer(&mut self, slots: &SlotSet) {
-        self.open_offers.retain(|(_, offered)| !slots.iter().any(|slot| offered.contains(slot)));
+    pub fn end_import(&mut self, slots: &SlotSet) {
+        self.import_notes.retain(|(_, noted)| !slots.iter().any(|slot| noted.contains(slot)));
     }
 
-    /// Tells the replicas whose snapshot begins now which slots are in doubt or requested, and which this master is about to claim.
+    /// Tells the replicas whose snapshot begins now which slots are in doubt or requested, and which this master is importing.
     pub(super) fn repeat_move_notes(&mut self, cluster: &Cluster) {
         if cluster.is_failing_over() || cluster.myself().is_replica() {
             return;
@@ -58,8 +58,10 @@ impl Replication {
         for ((by, epoch), slots) in cluster.requested_slots() {
             self.feed_note(MoveNote::Requested(by, epoch), &slots);
         }
-        for (source, slots) in self.open_offers.clone().into_iter().chain(cluster.offered_slots()) {
-            self.feed_note(MoveNote::Offered(source), &slots);
+        let offers =
+            cluster.offered_slots().into_iter().map(|(source, slots)| (MoveNote::Offered(source), slots));
+        for (note, slots) in self.import_notes.clone().into_iter().chain(offers) {
+            self.feed_note(note, &slots);
         }
     }
 

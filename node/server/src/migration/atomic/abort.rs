@@ -105,7 +105,7 @@ pub fn drop_import(core: &mut Core, import: &Import, why: &str) {
     probe::mark(Mark::ImportIsDropped);
     warning!("Slot migration {} failed: {why}", import.name);
     let Core { cluster, replication, .. } = core;
-    replication.end_offer(&import.slots);
+    replication.end_import(&import.slots);
     // A replica leaves that to its master, which may be the source.
     if cluster.myself().is_master() {
         if import.progress.is_complete() {

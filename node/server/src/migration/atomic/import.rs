@@ -174,7 +174,7 @@ pub(super) fn claim_import(core: &mut Core, sender: SessionId, source_epoch: Opt
     }
     store_imported_slots(core, sibling.is_some());
     let Core { env, cluster, replication, .. } = core;
-    replication.end_offer(&import.slots);
+    replication.end_import(&import.slots);
     cluster.take_granted_slots(
         &Vec::from_iter(import.slots.iter()),
         import.source,

@@ -8,7 +8,7 @@
 
 use base::{NodeId, Slot};
 use cluster::{Cluster, Owner, SlotSet};
-use commands::{CommandResult, Error, error};
+use commands::{Args, CommandResult, Error, error};
 use resp::parse_integer;
 
 use crate::client::call::Call;
@@ -42,7 +42,7 @@ pub fn migrate_slots(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     check_source(&core.cluster)?;
     let (mut groups, mut all, mut at) = (Vec::new(), SlotSet::default(), 2);
     while at < call.args.len() {
-        let slots = read_ranges(call, &mut at)?;
+        let slots = read_ranges(call.args, &mut at)?;
         let target = read_target(&core.cluster, call, &mut at)?;
         check_move(core, &slots, target)?;
         if !slots.iter().all(|slot| all.insert(slot)) {
@@ -80,18 +80,18 @@ pub(super) fn check_move(core: &Core, slots: &SlotSet, target: NodeId) -> Comman
 }
 
 /// Parses `SLOTSRANGE` and all ranges after it.
-fn read_ranges(call: &Call<'_>, at: &mut usize) -> Result<SlotSet, Error> {
+fn read_ranges(args: &Args<'_>, at: &mut usize) -> Result<SlotSet, Error> {
     // valkey-cli 9.1 sends the word with its zero byte.
-    if !call.args.is(*at, "slotsrange") && !call.args.is(*at, "slotsrange\0") {
+    if !args.is(*at, "slotsrange") && !args.is(*at, "slotsrange\0") {
         return Err(error::SYNTAX);
     }
     *at += 1;
     let (mut slots, mut ranges) = (SlotSet::default(), Vec::new());
-    while call.args.get(*at).is_some_and(|word| parse_integer(word).is_some()) {
-        if *at + 1 == call.args.len() {
+    while args.get(*at).is_some_and(|word| parse_integer(word).is_some()) {
+        if *at + 1 == args.len() {
             return Err(NO_END);
         }
-        let (first, last) = (read_slot(call.args[*at])?, read_slot(call.args[*at + 1])?);
+        let (first, last) = (read_slot(args[*at])?, read_slot(args[*at + 1])?);
         if first > last {
             return Err(Error::text(format!(
                 "ERR Start slot number {first} is greater than end slot number {last}."
@@ -241,22 +241,27 @@ fn await_replicas(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
 }
 
 fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
+    let (Some(source), name, slots) = read_establish(call.args)? else { return Err(error::SYNTAX) };
+    begin_import(core, call.client, name, source, slots)
+}
+
+/// The source, the name and the slots in a CLUSTER SYNCSLOTS ESTABLISH. A replica of Valkey can get one without the source.
+pub fn read_establish(args: &Args<'_>) -> Result<(Option<NodeId>, NodeId, SlotSet), Error> {
     let (mut source, mut name, mut slots, mut at) = (None, None, None, 3);
-    while at < call.args.len() {
-        if call.args.is(at, "slotsrange") {
-            slots = Some(read_ranges(call, &mut at)?);
+    while at < args.len() {
+        if args.is(at, "slotsrange") {
+            slots = Some(read_ranges(args, &mut at)?);
             continue;
         }
-        let id = call.args.get(at + 1).and_then(|word| NodeId::from_bytes(word).ok()).ok_or(error::SYNTAX)?;
+        let id = args.get(at + 1).and_then(|word| NodeId::from_bytes(word).ok()).ok_or(error::SYNTAX)?;
         match () {
-            () if call.args.is(at, "source") => source = Some(id),
-            () if call.args.is(at, "name") => name = Some(id),
+            () if args.is(at, "source") => source = Some(id),
+            () if args.is(at, "name") => name = Some(id),
             () => return Err(error::SYNTAX),
         }
         at += 2;
     }
-    let (Some(source), Some(name), Some(slots)) = (source, name, slots) else { return Err(error::SYNTAX) };
-    begin_import(core, call.client, name, source, slots)
+    Ok((source, name.ok_or(error::SYNTAX)?, slots.ok_or(error::SYNTAX)?))
 }
 
 fn read_slot(word: &[u8]) -> Result<Slot, Error> {
