@@ -383,6 +383,9 @@ impl Cluster {
             if self.same_shard(claimer, self.me) {
                 self.slots.has_dropped_shard_keys = true;
                 self.tell_replicas(MoveNote::Lost, taken.from_me.iter().copied());
+            } else {
+                taken.from_me.iter().for_each(|slot| _ = self.slots.gone.insert(*slot));
+                self.tell_replicas(MoveNote::Gone, taken.from_me.iter().copied());
             }
             self.effects.push_back(Effect::DeleteKeys(taken.from_me));
         }

@@ -32,6 +32,8 @@ pub enum MoveNote {
     Doubted,
     /// Another master of the shard has taken them, and this one is about to delete their keys.
     Lost,
+    /// Another shard has taken them, and the master has none of their keys. A replica may have the stream, but not the bus.
+    Gone,
 }
 
 impl MoveNote {
@@ -47,6 +49,7 @@ impl MoveNote {
             MoveNote::Dropped => format!("dropped - {slots}"),
             MoveNote::Doubted => format!("doubted - {slots}"),
             MoveNote::Lost => format!("lost - {slots}"),
+            MoveNote::Gone => format!("gone - {slots}"),
             MoveNote::Kept => format!("kept - {slots}"),
         }
     }
@@ -102,9 +105,29 @@ impl Cluster {
                 self.slots.has_dropped_shard_keys = true;
                 self.forget_offers(&slots);
             }
+            ("gone", _) => slots.iter().for_each(|slot| self.note_gone(slot)),
             _ => {}
         }
         self.finish(now);
+    }
+
+    /// What a replica of this master cannot learn from a snapshot, and may not hear on the bus in time.
+    pub fn notes_for_new_replica(&self) -> impl Iterator<Item = (MoveNote, SlotSet)> {
+        let gone = self.slots.gone.iter().filter(|slot| self.has_left_shard(*slot)).collect();
+        let doubted = self.slots_in_doubt().into_iter().collect();
+        [(MoveNote::Gone, gone), (MoveNote::Doubted, doubted)]
+            .into_iter()
+            .filter(|(_, slots): &(_, SlotSet)| !slots.is_empty())
+    }
+
+    /// Keeps this replica from claiming `slot` after a promotion, upon which its owner would delete the keys.
+    fn note_gone(&mut self, slot: Slot) {
+        self.slots.gone.insert(slot);
+        if self.myself().is_replica() && self.is_mine_or_my_masters(slot) && !self.is_granted(slot) {
+            self.slots.not_claimed.insert(slot);
+            self.slots.without_keys.insert(slot);
+            self.save_later(false);
+        }
     }
 
     fn share_doubt(&mut self, slot: Slot) {

@@ -56,6 +56,8 @@ pub(crate) struct Slots {
     pub(crate) not_claimed: SlotSet,
     /// Those among them whose keys this node lacks even in the same shard: it was not following their owner, or that has none.
     pub(crate) without_keys: SlotSet,
+    /// Slots that another shard has taken from this node or its master since the start. Some may have come back.
+    pub(crate) gone: SlotSet,
     /// Slots that are unassigned since the start only because another shard had stopped claiming them.
     pub(crate) given_up: SlotSet,
     /// Since when no node has been missing, while the end of a move is unknown (see `lapse`).
@@ -103,6 +105,7 @@ impl Slots {
             importing: BTreeMap::new(),
             not_claimed: SlotSet::default(),
             without_keys: SlotSet::default(),
+            gone: SlotSet::default(),
             given_up: SlotSet::default(),
             in_contact_since: None,
             contact: None,

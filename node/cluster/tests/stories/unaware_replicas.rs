@@ -1,5 +1,7 @@
 //! A replica of the source has not heard that a slot has left, and takes over.
 
+use cluster::Effect;
+
 use crate::kit::Net;
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 use crate::moves_and_failovers::SOURCE_REPLICA;
@@ -22,5 +24,32 @@ fn the_target_defends_its_import_against_a_node_that_it_has_heard_but_not_reache
         net.reset_links(SOURCE_REPLICA);
         net.advance(10_000);
         assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot), "{is_late}");
+    }
+}
+
+/// It has only the replication stream: all of it, or a snapshot from after the move. The target has forgotten that by then.
+#[test]
+fn the_stream_keeps_a_successor_from_claiming_a_slot_that_has_left() {
+    for has_snapshot in [false, true] {
+        let mut net = Net::cluster(5, 5);
+        let [slot] = first_slot(&net, 0);
+        net.apart.extend((0..10).map(|node| [SOURCE_REPLICA, node]));
+        grant_and_take(&mut net, &[slot], 0, 2);
+        net.advance(100_000);
+        let streamed = net.seen.iter().filter_map(|seen| match seen {
+            (0, Effect::TellReplicas(note, slots)) => Some((*note, slots.clone())),
+            _ => None,
+        });
+        let notes: Vec<_> =
+            if has_snapshot { net.nodes[0].notes_for_new_replica().collect() } else { streamed.collect() };
+        for (note, slots) in notes {
+            net.with(SOURCE_REPLICA, |node, now| node.apply_move_note(&note.text(&slots), now));
+        }
+        net.with(SOURCE_REPLICA, |node, _| node.raise_current_epoch(100));
+        net.ok(SOURCE_REPLICA, "failover takeover");
+        net.apart.clear();
+        net.reset_links(SOURCE_REPLICA);
+        net.advance(10_000);
+        assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot), "{has_snapshot}");
     }
 }

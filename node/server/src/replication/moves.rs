@@ -33,7 +33,8 @@ impl Replication {
         if matches!(note, MoveNote::Copying | MoveNote::Offered(_)) {
             self.import_notes.push((note, slots.clone()));
         }
-        if cluster.has_replicas() {
+        // A replica that the bus does not show yet gets the deletions too, now or from the backlog.
+        if cluster.has_replicas() || self.stream.backlog.is_some() {
             self.feed_note(note, slots);
             // A replica of Redis or Valkey does not know the note, and would acknowledge it up to a second later.
             self.ask_for_acks();
@@ -46,14 +47,13 @@ impl Replication {
         self.import_notes.retain(|(_, noted)| !slots.iter().any(|slot| noted.contains(slot)));
     }
 
-    /// Tells the replicas whose snapshot begins now which slots are in doubt or requested, and which this master is importing.
+    /// Tells the replicas whose snapshot begins now which slots are gone, in doubt or requested, and which this master is importing.
     pub(super) fn repeat_move_notes(&mut self, cluster: &Cluster) {
         if cluster.is_failing_over() || cluster.myself().is_replica() {
             return;
         }
-        let slots: SlotSet = cluster.slots_in_doubt().into_iter().collect();
-        if !slots.is_empty() {
-            self.feed_note(MoveNote::Doubted, &slots);
+        for (note, slots) in cluster.notes_for_new_replica() {
+            self.feed_note(note, &slots);
         }
         for ((by, epoch), slots) in cluster.requested_slots() {
             self.feed_note(MoveNote::Requested(by, epoch), &slots);

@@ -42,9 +42,10 @@ impl World {
                 self.with(i, |brain, now| {
                     brain.load_open_slots(&text, now).expect("a node reads what it wrote");
                 });
-                let in_doubt = self.nodes[m].cluster.as_ref().map(Cluster::slots_in_doubt);
-                if let Some(slots) = in_doubt.filter(|slots| !slots.is_empty()) {
-                    self.tell_replicas(m, MoveNote::Doubted, &slots);
+                let notes =
+                    Vec::from_iter(self.nodes[m].cluster.iter().flat_map(Cluster::notes_for_new_replica));
+                for (note, slots) in notes {
+                    self.tell_replicas(m, note, &Vec::from_iter(slots.iter()));
                 }
             }
         }
