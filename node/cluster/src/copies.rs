@@ -9,7 +9,7 @@
 use base::Slot;
 
 use crate::nodes_conf::read_slot_list;
-use crate::slot_set::{SlotBits, SlotSet, slots_of};
+use crate::slot_set::{SlotBits, SlotSet};
 use crate::state::Cluster;
 
 /// The slots that have copies.
@@ -19,7 +19,7 @@ pub struct Copies {
     importing: SlotSet,
     /// Those whose keys the master has yet to delete, unless they have stayed in the shard.
     outdated: SlotSet,
-    /// An offset of the master, and the slots of `importing` that it owned by then.
+    /// The offset and the slots in the master's last packet, until this replica has reached that offset.
     claim: Option<(i64, SlotSet)>,
 }
 
@@ -46,16 +46,18 @@ impl Copies {
 
     /// Notes that all keys of `slots` have arrived.
     pub(crate) fn note_complete(&mut self, slots: &SlotSet) {
-        slots.iter().for_each(|slot| _ = self.importing.remove(slot));
+        self.importing = self.importing.iter().filter(|slot| !slots.contains(*slot)).collect();
     }
 
     /// Notes that the master had the slots `owned` at `offset`. The stream alone would not do: an import has no end there if
     /// its target fails, and its slots can reach the shard in another way.
     pub(crate) fn note_claim(&mut self, offset: i64, owned: &SlotBits) {
-        if !self.importing.is_empty() {
-            let slots = slots_of(owned).filter(|slot| self.importing.contains(*slot));
-            self.claim = Some((offset, slots.collect()));
-        }
+        self.claim = Some((offset, SlotSet::from_bits(owned)));
+    }
+
+    /// Whether the master had `slot` at an offset that this replica has yet to reach.
+    pub(crate) fn is_claimed_later(&self, slot: Slot) -> bool {
+        self.claim.as_ref().is_some_and(|(_, owned)| owned.contains(slot))
     }
 
     /// Notes that this replica has applied the stream up to `offset`.

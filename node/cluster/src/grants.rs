@@ -155,8 +155,8 @@ impl Cluster {
         self.slots.grants.push(Grant { slots, to, epoch, since: now, must_lapse });
     }
 
-    /// Called on a replica when `slot` comes back to its master. The move that took it away is over, although a replica
-    /// that was down has not seen the target's claim.
+    /// Called on a replica when `slot` has left its master, or comes back. The move that took it away is over, although a
+    /// replica that was down has not seen the target's claim.
     pub(crate) fn forget_grant(&mut self, slot: Slot) {
         self.slots.grants.iter_mut().for_each(|grant| _ = grant.slots.remove(slot));
     }

@@ -61,6 +61,7 @@ impl Cluster {
     }
 
     /// Applies a note of this replica's master. One that it does not understand comes from a later version.
+    /// [`Cluster::set_replication`] must have reported the offset of the note.
     pub fn apply_move_note(&mut self, text: &str, now: u64) {
         let [word, node, slots, ref rest @ ..] = text.split(' ').collect::<Vec<_>>()[..] else { return };
         let Ok(slots) = read_slot_list(slots) else { return };
@@ -105,7 +106,7 @@ impl Cluster {
                 self.slots.has_dropped_shard_keys = true;
                 self.forget_offers(&slots);
             }
-            ("gone", _) => slots.iter().for_each(|slot| self.note_gone(slot)),
+            ("gone", _) if self.myself().is_replica() => slots.iter().for_each(|slot| self.note_gone(slot)),
             _ => {}
         }
         self.finish(now);
@@ -123,7 +124,10 @@ impl Cluster {
     /// Keeps this replica from claiming `slot` after a promotion, upon which its owner would delete the keys.
     fn note_gone(&mut self, slot: Slot) {
         self.slots.gone.insert(slot);
-        if self.myself().is_replica() && self.is_mine_or_my_masters(slot) && !self.is_granted(slot) {
+        self.slots.requests.remove(&slot);
+        self.forget_grant(slot);
+        // In a backlog, the slot may be about to come back.
+        if self.is_mine_or_my_masters(slot) && !self.slots.copies.is_claimed_later(slot) {
             self.slots.not_claimed.insert(slot);
             self.slots.without_keys.insert(slot);
             self.save_later(false);

@@ -1,10 +1,10 @@
 //! A replica of the source has not heard that a slot has left, and takes over.
 
-use cluster::Effect;
+use cluster::{Effect, MoveNote};
 
 use crate::kit::Net;
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
-use crate::moves_and_failovers::SOURCE_REPLICA;
+use crate::moves_and_failovers::{SOURCE_REPLICA, tell};
 
 #[test]
 fn the_target_defends_its_import_against_a_node_that_it_has_heard_but_not_reached() {
@@ -51,5 +51,27 @@ fn the_stream_keeps_a_successor_from_claiming_a_slot_that_has_left() {
         net.reset_links(SOURCE_REPLICA);
         net.advance(10_000);
         assert!(is_served_by(&net, slot, 2) && !has_deleted(&net, 2, slot), "{has_snapshot}");
+    }
+}
+
+/// The slot has left and come back while the replica was away. It hears the next heartbeat before or after the backlog.
+#[test]
+fn a_successor_takes_a_slot_that_left_only_in_the_backlog() {
+    for hears_first in [false, true] {
+        let mut net = Net::cluster(5, 5);
+        let ([slot], target) = (first_slot(&net, 0), net.id(2));
+        let hear_master = |net: &mut Net| {
+            net.offsets.insert(0, 900);
+            net.advance(1000);
+        };
+        net.offsets.extend([(0, 500), (SOURCE_REPLICA, 500)]);
+        net.advance(1000);
+        hears_first.then(|| hear_master(&mut net));
+        tell(&mut net, SOURCE_REPLICA, MoveNote::Granted(target), slot);
+        tell(&mut net, SOURCE_REPLICA, MoveNote::Gone, slot);
+        net.offsets.insert(SOURCE_REPLICA, 900);
+        (!hears_first).then(|| hear_master(&mut net));
+        net.ok(SOURCE_REPLICA, "failover takeover");
+        assert!(net.nodes[SOURCE_REPLICA].serves(slot), "{hears_first}");
     }
 }

@@ -27,7 +27,7 @@ use crate::process::env::Env;
 use crate::process::fatal;
 use crate::propagation::batch::is_empty_hdel;
 use crate::replication::Replication;
-use crate::replication::moves::apply_move_note;
+use crate::replication::moves::move_note;
 use crate::replication::replicas::Readiness;
 use crate::replication::upstream::Link;
 use crate::route::KeySlots;
@@ -219,10 +219,11 @@ fn apply_command(core: &mut Core, client: &mut Client, inbound: &mut Inbound, ar
         (_, Some(queue)) => queue.push(Queued::new(command, command.flags, args)),
         (Run::Server(ServerCommand::Replconf), None) => {
             inbound.ack_asked |= args.is(1, "getack");
-            let Core { env, cluster, aof, .. } = core;
-            if apply_move_note(cluster, args, env.bus_now()) {
+            if let Some(note) = move_note(args) {
+                core.cluster.set_replication(core.replication_facts());
+                core.cluster.apply_move_note(&note, core.env.bus_now());
                 // This replica may soon have the only copy of the keys.
-                aof.hurry();
+                core.aof.hurry();
                 let before = core.node.last_save();
                 core.apply_cluster_effects();
                 if core.node.last_save() > before {

@@ -1,5 +1,7 @@
 //! What a move of slots or keys needs from the replicas of a master.
 
+use std::borrow::Cow;
+
 use base::Slot;
 use cluster::{Cluster, MoveNote, Node, SetSlot, SlotSet};
 use commands::Args;
@@ -82,11 +84,8 @@ impl Replication {
     }
 }
 
-/// Applies the note in a REPLCONF of the master. Returns whether it has one.
-pub(super) fn apply_move_note(cluster: &mut Cluster, args: &Args<'_>, now: u64) -> bool {
+/// The text of the note in a REPLCONF of the master, if it has one.
+pub(super) fn move_note<'a>(args: &Args<'a>) -> Option<Cow<'a, str>> {
     let has_note = args.len() == NOTE.len() + 1 && args.is(NOTE.len() - 1, "move");
-    if has_note {
-        cluster.apply_move_note(&String::from_utf8_lossy(args[NOTE.len()]), now);
-    }
-    has_note
+    has_note.then(|| String::from_utf8_lossy(args[NOTE.len()]))
 }
