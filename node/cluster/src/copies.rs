@@ -55,6 +55,11 @@ impl Copies {
         self.claim = Some((offset, SlotSet::from_bits(owned)));
     }
 
+    /// Called when this replica gets another master, whose stream may never reach that offset.
+    pub(crate) fn forget_claim(&mut self) {
+        self.claim = None;
+    }
+
     /// Whether the master had `slot` at an offset that this replica has yet to reach.
     pub(crate) fn is_claimed_later(&self, slot: Slot) -> bool {
         self.claim.as_ref().is_some_and(|(_, owned)| owned.contains(slot))

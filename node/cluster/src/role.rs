@@ -214,6 +214,7 @@ impl Cluster {
         self.nodes[self.me].shard_id = self.nodes[master].shard_id;
         self.following = None;
         self.progress = Progress::default();
+        self.slots.copies.forget_claim();
         self.needs_full_sync = full_sync;
         // After a move to another shard, others should hear first who has the slots: they would count them as lost.
         self.todo.announce |= !full_sync;

@@ -75,3 +75,21 @@ fn a_successor_takes_a_slot_that_left_only_in_the_backlog() {
         assert!(net.nodes[SOURCE_REPLICA].serves(slot), "{hears_first}");
     }
 }
+
+/// Its old master had the slot at an offset that the stream of the new one does not reach.
+#[test]
+fn the_claim_of_a_former_master_does_not_outdate_a_note() {
+    let mut net = Net::cluster(5, 10);
+    let ([slot], later) = (first_slot(&net, 0), SOURCE_REPLICA + 5);
+    net.offsets.insert(0, 900);
+    net.advance(1000);
+    net.apart.extend([[later, SOURCE_REPLICA], [later, 0]]);
+    net.ok(SOURCE_REPLICA, "failover takeover");
+    let news = net.last_sent[&SOURCE_REPLICA].clone();
+    net.deliver(SOURCE_REPLICA, later, &news);
+    let master = net.nodes[later].myself().master.and_then(|master| net.nodes[later].node(master));
+    assert_eq!(master.map(|master| master.id), Some(net.id(SOURCE_REPLICA)));
+    tell(&mut net, later, MoveNote::Gone, slot);
+    net.ok(later, "failover takeover");
+    assert!(!net.nodes[later].serves(slot));
+}

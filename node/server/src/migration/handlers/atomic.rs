@@ -245,7 +245,7 @@ fn establish(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
     begin_import(core, call.client, name, source, slots)
 }
 
-/// The source, the name and the slots in a CLUSTER SYNCSLOTS ESTABLISH. A replica of Valkey can get one without the source.
+/// The source, the name and the slots in a CLUSTER SYNCSLOTS ESTABLISH. Valkey lets a master omit the source.
 pub fn read_establish(args: &Args<'_>) -> Result<(Option<NodeId>, NodeId, SlotSet), Error> {
     let (mut source, mut name, mut slots, mut at) = (None, None, None, 3);
     while at < args.len() {
