@@ -9,7 +9,7 @@
 //!    because refusals mean nothing while a cluster starts.
 //! 2. Its port refused [`REFUSALS`] connections in a row, over at least [`SPAN_MS`].
 //! 3. It has no connection open to this node.
-//! 4. No byte has come from it since the first refusal.
+//! 4. No byte has come from it since the first of these refusals.
 //!
 //! A slow or paused process fails condition 2, because its kernel still accepts connections. A process whose listener
 //! alone is blocked by a firewall fails condition 3. A lost or partitioned host fails condition 2, because nothing
@@ -117,21 +117,22 @@ impl Cluster {
 
     /// Handles a refused connection: no process listens on the port of `node`.
     pub(crate) fn connection_refused(&mut self, node: NodeIndex, now: u64) {
-        let probe = &mut self.nodes[node].probe;
+        let (heard_at, probe) = (self.nodes[node].data_received, &mut self.nodes[node].probe);
         let since =
             probe.absence.filter(|absence| absence.answered.is_none()).map_or(now, |absence| absence.since);
         probe.absence = Some(Absence { since, last_refusal: now, answered: None });
         if !probe.reached || !self.config.fast_failure_detection {
             return;
         }
-        if probe.refusals == 0 {
-            probe.first_refusal = now;
+        // The last bytes of a dead process can be read after the first refusal.
+        if probe.refusals == 0 || heard_at > probe.first_refusal {
+            (probe.refusals, probe.first_refusal) = (0, now);
         }
         probe.refusals = probe.refusals.saturating_add(1);
         let (refusals, since) = (probe.refusals, probe.first_refusal);
         let row = &self.nodes[node];
         let gone = refusals >= REFUSALS && now.saturating_sub(since) >= SPAN_MS;
-        if gone && row.inbound.is_none() && row.data_received <= since && !row.is_unreachable() {
+        if gone && row.inbound.is_none() && !row.is_unreachable() {
             self.suspect(node, now);
             self.send_due_suspicions(now);
         }

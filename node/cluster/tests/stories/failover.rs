@@ -44,6 +44,19 @@ fn a_master_that_is_killed_slowly_is_replaced_at_once() {
 }
 
 #[test]
+fn a_packet_that_is_read_after_the_first_refusal_does_not_hide_a_killed_master() {
+    let mut net = Net::cluster(3, 0);
+    let (dead, last_packet) = (net.id(0), net.last_sent[&0].clone());
+    let link = net.nodes[1].link_accepted("127.0.0.1", "127.0.0.1", net.now).unwrap();
+    net.kill(0);
+    net.advance(50);
+    net.with(1, |node, now| node.handle_data(link, &last_packet, now));
+    net.with(1, |node, now| node.link_closed(link, now));
+    let took = until(&mut net, "FAIL", 6000, |net| net.nodes[1].find_node(dead).unwrap().is_failed());
+    assert!(took < 1000, "{took} ms, with a node timeout of 2000 ms");
+}
+
+#[test]
 fn silence_gets_the_whole_timeout() {
     let mut net = Net::cluster(3, 3);
     net.silent.insert(0);
