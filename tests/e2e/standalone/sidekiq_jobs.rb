@@ -5,10 +5,15 @@ $stdout.sync = true
 Redis.silence_deprecations = true
 sentinels = ENV['SENTINEL_PORTS'].split.map { |port| { host: '127.0.0.1', port: port.to_i } }
 
-def tolerate(error)
-  return if error.is_a?(Redis::BaseConnectionError) || error.message.match?(/^(READONLY|LOADING|UNBLOCKED|EXECABORT)/)
+# redis-rb 4 does not wrap the reset of a connection that it is opening to a server that has been killed.
+CONNECTION_ERRORS = [Redis::BaseConnectionError, Errno::ECONNRESET].freeze
 
-  warn error.full_message
+def tolerate(error)
+  return if CONNECTION_ERRORS.any? { |kind| error.is_a?(kind) }
+  return if error.message.match?(/^(READONLY|LOADING|UNBLOCKED|EXECABORT)/)
+
+  # The test shows only the end of the log.
+  warn error.full_message(order: :bottom)
   exit!(1)
 end
 
