@@ -51,6 +51,7 @@ pub enum State {
 #[derive(Debug)]
 pub(crate) struct Health {
     state: State,
+    /// These two and `awaits_news_until` are times awake.
     first_update: Option<u64>,
     last_in_minority: Option<u64>,
     /// See `stalls`.
@@ -109,11 +110,11 @@ impl Cluster {
 
     /// Updates the cluster state by the rules above, and logs a change.
     pub(crate) fn update_state(&mut self, now: u64) {
-        let master = self.myself().is_master();
-        let first = *self.health.first_update.get_or_insert(now);
+        let (master, awake) = (self.myself().is_master(), self.time_awake(now));
+        let first = *self.health.first_update.get_or_insert(awake);
         // The master of a group waits until a majority has accepted its roster instead.
         let delay = if self.knows_others() && !self.config.is_group { WRITABLE_DELAY_MS } else { 0 };
-        if master && !self.is_ok() && now.saturating_sub(first) < delay {
+        if master && !self.is_ok() && awake.saturating_sub(first) < delay {
             // That reason dates from its time as a replica, and would pass for certainty about its role.
             if self.health.state == State::Fail(DownReason::SlotsUncovered) {
                 self.health.state = State::Fail(DownReason::Starting);
@@ -137,10 +138,10 @@ impl Cluster {
         let is_cut_off = !self.reaches_majority() || self.suspicions.poll.has_failed;
         if is_cut_off || (was_in_minority && !self.most_masters(answers)) {
             state = State::Fail(DownReason::Minority);
-            self.health.last_in_minority = Some(now);
+            self.health.last_in_minority = Some(awake);
         }
         let rejoin_delay = self.config.node_timeout.clamp(MIN_REJOIN_DELAY_MS, MAX_REJOIN_DELAY_MS);
-        let since_minority = self.health.last_in_minority.map_or(u64::MAX, |at| now.saturating_sub(at));
+        let since_minority = self.health.last_in_minority.map_or(u64::MAX, |at| awake.saturating_sub(at));
         let has_lease = self.config.is_group && self.config.synchronous;
         if state == State::Ok && !self.is_ok() && master && !has_lease && since_minority < rejoin_delay {
             state = State::Fail(DownReason::Rejoining);

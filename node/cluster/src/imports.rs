@@ -9,7 +9,6 @@ use base::probe::{self, Mark};
 use crate::node::{Node, NodeIndex};
 use crate::siblings::SiblingMessage;
 use crate::slot_set::{SlotSet, slots_of, without};
-use crate::stalls::NEWS_MS;
 use crate::state::Cluster;
 use crate::wire::{Header, HeartbeatKind};
 
@@ -36,9 +35,7 @@ impl Cluster {
     pub(crate) fn is_unaware_of_import(&self, claimer: NodeIndex, slot: Slot) -> bool {
         // Redis and Valkey can report the slot with the source's next epoch. That is likelier than a move back, unless a
         // replica has had the time to take over.
-        let is_old = |import: &Import| {
-            self.clock.max(self.stalled_until) > import.since + self.config.node_timeout / 2
-        };
+        let is_old = |import: &Import| self.clock > import.since + self.config.node_timeout / 2;
         let is_trusted = |import: &Import| {
             import.trusts_source
                 && import.from == claimer
@@ -52,8 +49,7 @@ impl Cluster {
     /// Whether this master may take a new epoch for its imports. If it has been replaced, that would take all slots from its successor.
     pub(crate) fn may_defend_imports(&self) -> bool {
         // A successor no longer counts as a replica, and may have the same epoch.
-        !self.may_outbid_successor()
-            && (self.clock >= self.stalled_until + NEWS_MS || self.is_alone_in_shard())
+        !self.may_outbid_successor() && (self.clock_awake >= self.news_due || self.is_alone_in_shard())
     }
 
     fn is_alone_in_shard(&self) -> bool {

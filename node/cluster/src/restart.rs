@@ -91,10 +91,14 @@ impl Cluster {
         self.restart.is_some()
     }
 
+    fn has_just_started(&self, now: u64) -> bool {
+        self.time_awake(now) < self.myself().created + WRITABLE_DELAY_MS
+    }
+
     /// Whether `node` is running or has had no time to show it, and may be the replica that has such data.
     pub(crate) fn may_soon_take_over(&self, node: &Node, now: u64) -> bool {
         let is_running = if node.offset_received == 0 {
-            now < self.myself().created + WRITABLE_DELAY_MS
+            self.has_just_started(now)
         } else {
             !node.is_unreachable() && self.can_be_asked(node, now)
         };
@@ -142,11 +146,10 @@ impl Cluster {
             }
         }
         let replicas = || self.nodes.iter().filter(|(index, _)| self.is_bound_to_follow(*index));
-        let is_early = now < self.myself().created + WRITABLE_DELAY_MS;
         // This node may not have heard yet that its predecessor has become its replica.
         let mut mates = self.others().into_iter().filter(|node| self.same_shard(*node, self.me));
         let is_unheard = |node: &Node| !node.sibling && (node.offset_received == 0 || node.is_master());
-        if is_early && mates.any(|node| is_unheard(&self.nodes[node])) {
+        if self.has_just_started(now) && mates.any(|node| is_unheard(&self.nodes[node])) {
             return true;
         }
         // A snapshot without keys has the offset 0.

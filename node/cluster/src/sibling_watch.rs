@@ -39,7 +39,7 @@ impl Cluster {
         let whole_at = now.saturating_sub(LATE_PERIODS * self.sign_period());
         let watch = &mut self.siblings.watch;
         if now >= watch.roll_call_ends {
-            (watch.whole_at, watch.next_sign, self.next_tick) = (whole_at, now, now);
+            (watch.whole_at, watch.next_sign, self.next_tick) = (whole_at, now, self.next_tick.min(now));
         }
         watch.roll_call_ends = now + ROLL_CALL_MS;
     }

@@ -11,15 +11,24 @@ use crate::node::NodeIndex;
 use crate::state::Cluster;
 
 /// How long a master waits after a stall to hear whether it has been replaced, ms.
-pub(crate) const NEWS_MS: u64 = 1000;
+const NEWS_MS: u64 = 1000;
 
 impl Cluster {
+    /// A clock that stands still while a tick is overdue. Waits for packets use it, because a stalled node reads none.
+    pub(crate) fn time_awake(&self, now: u64) -> u64 {
+        self.clock_awake + now.min(self.next_tick).saturating_sub(self.clock)
+    }
+
+    pub(crate) fn set_clock(&mut self, now: u64) {
+        (self.clock_awake, self.clock) = (self.time_awake(now), now);
+    }
+
     /// Notes if this node is cut off, or was stopped for the node timeout. Half of that can suffice for a failover.
     pub(crate) fn note_absence(&mut self, now: u64) {
         self.was_absent |= self.state() == State::Fail(DownReason::Minority)
             || now > self.next_tick.saturating_add(self.config.node_timeout);
         if now > self.next_tick.saturating_add(self.config.node_timeout / 2) {
-            self.stalled_until = now;
+            self.news_due = self.time_awake(now) + NEWS_MS;
         }
     }
 
@@ -71,14 +80,15 @@ impl Cluster {
         self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));
     }
 
-    /// Called in each event, before the clock is set.
+    /// Called in each event, after the clock is set.
     pub(crate) fn check_stall(&mut self, now: u64) {
         if self.stall_deadline().is_some_and(|deadline| now > deadline) {
             probe::mark(Mark::StalledMasterAwaitsNews);
             self.log_warning("This primary has not run for the node timeout, and waits to hear whether a replica has replaced it.".into());
-            self.health.awaits_news_until = Some(now + NEWS_MS.min(self.config.node_timeout));
+            self.health.awaits_news_until = Some(self.clock_awake + NEWS_MS.min(self.config.node_timeout));
             (self.health.is_unsure_of_role, self.todo.update_state) = (true, true);
         }
-        self.todo.update_state |= self.health.awaits_news_until.take_if(|end| now >= *end).is_some();
+        self.todo.update_state |=
+            self.health.awaits_news_until.take_if(|end| self.clock_awake >= *end).is_some();
     }
 }

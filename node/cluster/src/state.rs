@@ -122,9 +122,9 @@ pub struct Cluster {
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
     pub(crate) was_absent: bool,
-    /// When it last went on after a stall in which it may have been replaced.
-    pub(crate) stalled_until: u64,
-    /// Until when a replica that has asked for votes to replace it may win.
+    /// The time awake at which it will have heard whether it was replaced in its last stall.
+    pub(crate) news_due: u64,
+    /// The same for a replica that has asked for votes to replace it.
     pub(crate) challenged_until: u64,
     /// When this node last had the data of its master before the present link; 0 if never. It has then made way, in a manual
     /// failover or for its predecessor, or followed that master at another address.
@@ -163,6 +163,8 @@ pub struct Cluster {
     pub(crate) todo: DeferredWork,
     /// Time of the last event.
     pub(crate) clock: u64,
+    /// The same by [`Cluster::time_awake`].
+    pub(crate) clock_awake: u64,
     pub(crate) next_tick: u64,
     /// When a random node is pinged next.
     pub(crate) next_random_ping: u64,
@@ -214,7 +216,7 @@ impl Cluster {
             leaving: None,
             predecessor: None,
             was_absent: true,
-            stalled_until: 0,
+            news_due: 0,
             challenged_until: 0,
             had_data_at: 0,
             last_vote_received: None,
@@ -240,6 +242,7 @@ impl Cluster {
             debug: Debug::default(),
             todo: DeferredWork::default(),
             clock: now,
+            clock_awake: now,
             next_tick: now,
             next_random_ping: now,
             random_pings: 0,
@@ -463,8 +466,8 @@ impl Cluster {
 
     /// Ends an event: runs the deferred work, then saves the configuration, then releases the packets.
     pub(crate) fn finish(&mut self, now: u64) {
+        self.set_clock(now);
         self.check_stall(now);
-        self.clock = now;
         self.seat_members();
         self.follow_membership(now);
         self.send_verdicts(now);

@@ -26,7 +26,7 @@ impl Cluster {
     pub(crate) fn may_outbid_successor(&self) -> bool {
         // Its predecessor may have become its replica, and replaced it, without being heard.
         let is_unaware = self.predecessor.is_some() && self.is_unsure();
-        self.may_be_replaced() || is_unaware || self.clock < self.challenged_until
+        self.may_be_replaced() || is_unaware || self.clock_awake < self.challenged_until
     }
 
     /// The number of this master's replicas, without those that are unreachable and cannot be elected before they have

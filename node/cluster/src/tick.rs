@@ -40,6 +40,7 @@ impl Cluster {
         if now >= self.next_tick {
             self.note_absence(now);
             let next_ping = self.run_tick(now);
+            self.set_clock(now);
             self.next_tick = self.poll_deadline(now).min(now + self.next_tick_delay(next_ping, now));
             self.tend_trunks(now);
         } else {

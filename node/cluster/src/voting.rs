@@ -59,7 +59,7 @@ impl Cluster {
     /// Handles a vote request. The vote is on disk before the reply leaves.
     pub(crate) fn vote_requested(&mut self, candidate: NodeIndex, request: &Header, now: u64) {
         if self.nodes[candidate].master == Some(self.me) {
-            self.challenged_until = now + self.election_timeout();
+            self.challenged_until = self.time_awake(now) + self.election_timeout();
         }
         if !self.myself().is_voter() {
             return self.other_candidate_seen(candidate, request, now);

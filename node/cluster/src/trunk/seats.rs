@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Handles notices of the switch as one event, so that they share a save and their answers.
     pub fn handle_notices<'a>(&mut self, notices: impl IntoIterator<Item = &'a Notice>, now: u64) {
-        self.clock = now;
+        self.set_clock(now);
         for notice in notices {
             match notice {
                 Notice::Opened(id, ends) => self.trunk_opened(*id, ends, now),

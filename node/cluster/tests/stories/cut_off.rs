@@ -1,6 +1,6 @@
 //! A master that is cut off stops serving before it can be replaced, and no other master stops with it.
 
-use cluster::{Config, DownReason, FailoverMode, State};
+use cluster::{Cluster, Config, DownReason, FailoverMode, State};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -107,6 +107,52 @@ fn masters_that_have_all_stalled_wait_a_second_if_they_have_a_replica() {
     assert_eq!([0, 1].map(|i| net.nodes[i].state()), [State::Fail(DownReason::Rejoining), State::Ok]);
     net.advance(1100);
     assert!(net.nodes[0].is_ok() && net.nodes[0].myself().is_master());
+}
+
+/// The packets that would tell it of a successor are still in its sockets.
+#[test]
+fn a_second_stall_does_not_use_up_that_second() {
+    let first_events: [fn(&mut Cluster, u64); 3] = [
+        Cluster::tick,
+        |node, now| node.set_config(config(0), now),
+        |node, now| node.handle_notices([], now),
+    ];
+    for event in first_events {
+        let mut net = Net::cluster(3, 1);
+        net.now += 60_000;
+        net.with(0, |node, now| node.tick(now));
+        net.now += 1500;
+        net.with(0, event);
+        net.advance(700);
+        assert_eq!(net.nodes[0].settle_role(), None);
+        net.advance(400);
+        assert_eq!(net.nodes[0].settle_role(), Some(true));
+    }
+}
+
+#[test]
+fn a_stall_does_not_use_up_the_wait_after_a_start_or_a_partition() {
+    let restart = |net: &mut Net| {
+        net.kill(1);
+        net.restart(1);
+    };
+    let rejoin = |net: &mut Net| {
+        net.silent.insert(1);
+        net.dead.insert(4);
+        net.advance(30_000);
+        net.silent.clear();
+        until(net, "answers", 20_000, |net| net.nodes[1].state() == State::Fail(DownReason::Rejoining));
+    };
+    for (begin_wait, wait) in [(restart as fn(&mut Net), 2000), (rejoin, 5000)] {
+        let mut net = shards(15_000, 0);
+        begin_wait(&mut net);
+        net.advance(100);
+        net.now += wait;
+        net.advance(wait / 2);
+        assert!(!net.nodes[1].is_ok(), "{wait}");
+        net.advance(wait);
+        assert!(net.nodes[1].is_ok(), "{wait}");
+    }
 }
 
 #[test]

@@ -69,6 +69,19 @@ fn after_a_stall_it_waits_for_news() {
 
 #[test]
 fn it_also_waits_for_a_successor_with_its_own_epoch() {
+    meet_successor_with_own_epoch(|_| ());
+}
+
+#[test]
+fn a_second_stall_does_not_end_that_wait() {
+    meet_successor_with_own_epoch(|net| {
+        net.with(TARGET, |node, now| node.tick(now));
+        net.now += 1050;
+        net.with(TARGET, |node, now| node.tick(now));
+    });
+}
+
+fn meet_successor_with_own_epoch(wake: fn(&mut Net)) {
     let mut net = Net::cluster(5, 5);
     let ([slot], source) = (first_slot(&net, 0), net.id(0));
     tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
@@ -86,6 +99,7 @@ fn it_also_waits_for_a_successor_with_its_own_epoch() {
     migrate(&mut net, &[slot], TARGET_REPLICA, 0);
     net.advance(3000);
     net.dead.clear();
+    wake(&mut net);
     [TARGET_REPLICA, 0].into_iter().for_each(|node| hear(&mut net, node));
     net.seen.clear();
     assert!(net.nodes[TARGET].myself().config_epoch < net.nodes[0].myself().config_epoch);
