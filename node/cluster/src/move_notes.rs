@@ -116,9 +116,12 @@ impl Cluster {
     pub fn notes_for_new_replica(&self) -> impl Iterator<Item = (MoveNote, SlotSet)> {
         let gone = self.slots.gone.iter().filter(|slot| self.has_left_shard(*slot)).collect();
         let doubted = self.slots_in_doubt().into_iter().collect();
+        let requests = self.requested_slots().into_iter();
         [(MoveNote::Gone, gone), (MoveNote::Doubted, doubted)]
             .into_iter()
-            .filter(|(_, slots): &(_, SlotSet)| !slots.is_empty())
+            .chain(requests.map(|((by, epoch), slots)| (MoveNote::Requested(by, epoch), slots)))
+            .chain(self.offered_slots().into_iter().map(|(from, slots)| (MoveNote::Offered(from), slots)))
+            .filter(|(_, slots)| !slots.is_empty())
     }
 
     /// Keeps this replica from claiming `slot` after a promotion, upon which its owner would delete the keys.

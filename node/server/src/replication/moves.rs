@@ -54,15 +54,7 @@ impl Replication {
         if cluster.is_failing_over() || cluster.myself().is_replica() {
             return;
         }
-        for (note, slots) in cluster.notes_for_new_replica() {
-            self.feed_note(note, &slots);
-        }
-        for ((by, epoch), slots) in cluster.requested_slots() {
-            self.feed_note(MoveNote::Requested(by, epoch), &slots);
-        }
-        let offers =
-            cluster.offered_slots().into_iter().map(|(source, slots)| (MoveNote::Offered(source), slots));
-        for (note, slots) in self.import_notes.clone().into_iter().chain(offers) {
+        for (note, slots) in cluster.notes_for_new_replica().chain(self.import_notes.clone()) {
             self.feed_note(note, &slots);
         }
     }

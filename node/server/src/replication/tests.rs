@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use base::Slot;
 use commands::table::{READONLY, STALE, WRITE};
 
 use super::stream::SyncCounts;
@@ -217,6 +218,30 @@ fn a_set_slot_that_waits_follows_the_snapshot_of_a_full_sync() {
     cron(&mut core);
     assert!(core.output(newcomer).contains("FULLRESYNC"));
     assert!(stream_of(&mut core, replica).contains("STABLE"));
+}
+
+#[test]
+fn a_move_note_enters_the_backlog_before_the_bus_shows_a_replica() {
+    let mut core = Core::for_test();
+    let replica = add_replica(&mut core);
+    assert!(!core.cluster.has_replicas());
+    core.replication.send_move_note(&core.cluster, MoveNote::Gone, &Slot::new(7).into_iter().collect());
+    assert!(stream_of(&mut core, replica).contains("gone - 7-7"));
+}
+
+#[test]
+fn a_running_import_follows_the_snapshot_of_a_full_sync() {
+    let mut core = Core::for_test_with(|config| config.replication.repl_diskless_sync_delay = 0);
+    let [ended, running] = [7, 8].map(|number| SlotSet::from_iter(Slot::new(number)));
+    for slots in [&ended, &running] {
+        core.replication.send_move_note(&core.cluster, MoveNote::Copying, slots);
+    }
+    core.replication.end_import(&ended);
+    let (replica, newcomer) = (add_replica(&mut core), core.connect());
+    core.request(newcomer, "PSYNC ? -1");
+    cron(&mut core);
+    let stream = stream_of(&mut core, replica);
+    assert!(stream.contains("copying - 8-8") && !stream.contains("7-7"), "{stream}");
 }
 
 #[test]
