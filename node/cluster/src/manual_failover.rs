@@ -85,6 +85,11 @@ impl ManualFailover {
         self.end != 0
     }
 
+    /// On a master that has paused its clients: when it may begin to end that pause.
+    pub(crate) fn paused_until(&self) -> Option<u64> {
+        self.paused.then_some(self.end)
+    }
+
     /// Whether the replica may ask for votes.
     pub(crate) fn can_start(&self, now: u64) -> bool {
         now <= self.end && self.ready

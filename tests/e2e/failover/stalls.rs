@@ -22,6 +22,31 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
     }
 }
 
+#[test]
+fn nor_does_one_that_stalls_for_the_whole_pause_of_a_manual_failover() {
+    let (masters, replicas) = cluster([Ours, Ours, Ours], &[(Ours, 0)]);
+    let (master, voters, replica) = (&masters[0], &masters[1..], &replicas[0]);
+    let timeouts = "CONFIG SET cluster-node-timeout 60000 cluster-manual-failover-timeout 2000";
+    assert_eq!(ask(master.port, timeouts), "OK");
+    for node in voters.iter().chain(&replicas) {
+        assert_eq!(ask(node.port, "CONFIG SET cluster-node-timeout 5000"), "OK");
+    }
+    let mut writer = Client::connect(master.port);
+    voters.iter().for_each(Process::freeze);
+    assert_eq!(ask(replica.port, "CLUSTER FAILOVER"), "OK");
+    wait_until("the master has paused", || replica.log().contains("manual failover can start"));
+    writer.send(b"INCR b\r\n");
+    master.freeze();
+    voters.iter().for_each(Process::thaw);
+    wait_until("the replica has taken over, and the pause is over", || {
+        is_master(replica.port) && ask(replica.port, "CLUSTER NODES").contains("fail")
+    });
+    master.thaw();
+    if let Some(Value::Integer(_)) = writer.read() {
+        assert_eq!(ask(replica.port, "GET b"), "1");
+    }
+}
+
 /// A process of three cores, and a replica of its last core.
 fn last_core_with_replica(appendonly: &str) -> (Server, Process) {
     let master = Server::start(3, &["--cluster-node-timeout", "2000", "--appendonly", appendonly]);

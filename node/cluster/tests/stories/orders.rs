@@ -1,6 +1,6 @@
 //! Failovers on order: of operators, several at a time, and of a master that is about to end.
 
-use cluster::{Config, Effect, FailoverMode, ProcessId};
+use cluster::{Config, Effect, FailoverMode, NoFailover, ProcessId};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -92,6 +92,24 @@ fn a_master_that_has_missed_the_win_does_not_outbid_the_winner() {
         net.silent.clear();
         net.advance(3000);
         assert_eq!(masters(&net), [1, 2, 3], "after {away} ms");
+    }
+}
+
+#[test]
+fn a_master_that_stalls_through_its_pause_does_not_resume_before_it_hears_of_the_win() {
+    for (stall, serves) in [(4000, true), (6000, false), (11_000, false)] {
+        let mut net = Net::cluster(3, 3);
+        net.with(0, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(0) }, now));
+        // Only an order can promote it.
+        net.with(3, |node, now| {
+            node.set_config(Config { replica_no_failover: NoFailover::Yes, ..config(3) }, now)
+        });
+        net.advance(2000);
+        net.offsets.insert(0, 100);
+        order(&mut net, &[3], FailoverMode::Graceful);
+        net.now += stall;
+        net.nodes[0].tick(net.now);
+        assert_eq!(net.nodes[0].is_ok(), serves, "after {stall} ms");
     }
 }
 
