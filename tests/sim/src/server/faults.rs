@@ -142,17 +142,26 @@ pub async fn stall(world: &'static World, step: Step, dice: &mut Dice) -> Option
     Some(())
 }
 
-/// Keeps a whole process from running.
-pub async fn stop(world: &'static World, step: Step) -> Option<()> {
+/// Keeps a whole process from running. It may stop again before it has read what it has missed.
+pub async fn stop(world: &'static World, step: Step, dice: &mut Dice) -> Option<()> {
     let machine = &world.machines[step.machine];
     let process = machine.running()?;
     kernel::note(format_args!("machine {} is stopped for {:?}", step.machine, step.length));
-    world.history.borrow_mut().enter_stall(step.machine, step.length);
+    let relapse = dice.chance(30).then(|| (dice.micros(5, 1000), dice.micros(1_000_000, 1_400_000)));
+    let longer = relapse.map_or(Duration::ZERO, |(running, stopped)| running + stopped);
+    world.history.borrow_mut().enter_stall(step.machine, step.length + longer);
     world.history.borrow_mut().stop = Some((step.machine, Span::from_now(step.length)));
     process.signal(Signal::Stop);
     machine.change_files(|files| _ = files.stopped_since.get_or_insert(kernel::now()));
     kernel::sleep(step.length).await;
     process.signal(Signal::Cont);
+    if let Some((running, stopped)) = relapse {
+        kernel::sleep(running).await;
+        kernel::note(format_args!("machine {} is stopped again for {stopped:?}", step.machine));
+        process.signal(Signal::Stop);
+        kernel::sleep(stopped).await;
+        process.signal(Signal::Cont);
+    }
     machine.change_files(|files| files.stopped_since = None);
     Some(())
 }

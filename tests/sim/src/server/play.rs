@@ -187,7 +187,7 @@ pub async fn act(world: &'static World, step: Step, dice: &mut Dice) {
         Action::Cut | Action::Delay => faults::network(world, step, dice).await,
         Action::Reset => faults::reset(world, step, dice),
         Action::Stall => _ = faults::stall(world, step, dice).await,
-        Action::Stop => _ = faults::stop(world, step).await,
+        Action::Stop => _ = faults::stop(world, step, dice).await,
         Action::Hang => _ = availability::hang(world, step, dice).await,
         Action::Survive => _ = availability::survive(world, step.machine, 1, dice).await,
         Action::Settle => rest::settle(world).await,
