@@ -171,6 +171,8 @@ marks! {
     FailoverAwaitsReplica,
     /// With `appendfsync always`, the replica of a manual failover has all writes, and waits until they are on its disk.
     FailoverAwaitsFsync,
+    /// A manual failover has timed out, and the master stays paused because its replica may have won.
+    PauseOutlastsTimeout,
     /// With `appendfsync always`, a replica of the process acknowledges less than it has applied.
     AckAwaitsFsync,
     /// A master that shuts down asks a replica again, which has caught up meanwhile.

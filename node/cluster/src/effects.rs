@@ -157,8 +157,8 @@ pub enum Effect {
     FlushData,
     /// Pause writes by clients, then call [`crate::Cluster::clients_paused`].
     PauseClients {
-        /// When the pause ends at the latest, ms since 1970.
-        until: u64,
+        /// When the pause ends at the latest, ms since 1970. With `None`, only [`Effect::ResumeClients`] ends it.
+        until: Option<u64>,
     },
     /// End the pause.
     ResumeClients,

@@ -177,7 +177,7 @@ impl Cluster {
         leaving.lagging.push(replica);
         // Further writes would be lost if it does not catch up.
         if !std::mem::replace(&mut leaving.has_paused, true) && self.manual.replica.is_none() {
-            self.effects.push_back(Effect::PauseClients { until: now + 2 * RECONNECT_MS });
+            self.effects.push_back(Effect::PauseClients { until: Some(now + 2 * RECONNECT_MS) });
         }
     }
 

@@ -10,19 +10,19 @@
 //! the offset at that moment.
 //!
 //! A replica may win and fail before anybody has heard of that. When it returns, its epoch would replace the master and
-//! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
+//! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes. No clock ends
+//! the pause, because a master that has stalled or is cut off may not have heard of a winner.
 
 use base::NodeId;
 use base::probe::{self, Mark};
 
 use crate::command_error::CommandError;
 use crate::effects::Effect;
+use crate::health::{DownReason, State};
 use crate::node::{Node, NodeIndex};
 use crate::state::{Cluster, Replication};
+use crate::tick::TICK_MS;
 use crate::wire::{Body, Header, HeartbeatKind, own_flag};
-
-/// The longest pause, as a multiple of the manual failover timeout.
-const PAUSE_FACTOR: u64 = 2;
 
 /// How often the voters must answer before a master outbids its replica. The UPDATE about a winner follows the first answer.
 const INQUIRIES: u8 = 2;
@@ -61,6 +61,10 @@ pub(crate) struct ManualFailover {
     is_optional: bool,
     /// On the master: how often and when it has last pinged the voters since the timeout.
     inquiries: (u8, u64),
+    /// On the master: until when it may be reading packets that have waited during a stall.
+    reads_old_until: u64,
+    /// On the master: whether it has interrupted the pause, because it refuses all writes in a minority.
+    is_cut_off: bool,
     /// On the replica: the master's offset at which its clients were paused.
     master_offset: Option<i64>,
     /// On the replica: whether it has had that offset, even if it doubts the pause by now.
@@ -83,11 +87,6 @@ pub(crate) struct ManualFailover {
 impl ManualFailover {
     pub(crate) fn in_progress(&self) -> bool {
         self.end != 0
-    }
-
-    /// On a master that has paused its clients: when it may begin to end that pause.
-    pub(crate) fn paused_until(&self) -> Option<u64> {
-        self.paused.then_some(self.end)
     }
 
     /// Whether the replica may ask for votes.
@@ -210,8 +209,8 @@ impl Cluster {
         // Whether the offset means anything to another replica is for the driver to say.
         self.manual.paused &= self.manual.replica == Some(sender);
         (self.manual.replica, self.manual.inquiries) = (Some(sender), (0, 0));
-        let until = now + self.config.manual_failover_timeout * PAUSE_FACTOR;
-        self.effects.push_back(Effect::PauseClients { until });
+        self.manual.is_cut_off = false;
+        self.effects.push_back(Effect::PauseClients { until: None });
         let label = self.nodes[sender].label();
         self.log_routine(format!("Manual failover requested by replica {label}."));
     }
@@ -304,11 +303,23 @@ impl Cluster {
 
     /// Cancels a manual failover that timed out.
     pub(crate) fn expire_manual_failover(&mut self, now: u64) {
-        if self.manual.end == 0 || now <= self.manual.end && !self.is_abandoned(now) {
+        if now > self.next_tick + TICK_MS {
+            self.manual.reads_old_until = now + TICK_MS;
+        }
+        let is_overdue = self.manual.in_progress() && (now > self.manual.end || self.is_abandoned(now));
+        if !is_overdue {
             self.manual.inquiries = (0, 0);
         } else if self.outbid_silent_replica(now) {
             self.log_warning("Manual failover timed out.".into());
             self.reset_manual_failover();
+        }
+        // Its clients should not wait for the end of a partition. It does not serve again before its next tick.
+        let is_cut_off =
+            is_overdue && self.manual.paused && self.state() == State::Fail(DownReason::Minority);
+        if std::mem::replace(&mut self.manual.is_cut_off, is_cut_off) != is_cut_off {
+            let effect =
+                if is_cut_off { Effect::ResumeClients } else { Effect::PauseClients { until: None } };
+            self.effects.push_back(effect);
         }
     }
 
@@ -327,10 +338,16 @@ impl Cluster {
         else {
             return true;
         };
-        let is_over = now >= end + self.config.manual_failover_timeout * (PAUSE_FACTOR - 1);
+        let has_given_up = self.nodes[replica].data_received > end.max(self.manual.reads_old_until);
         // With an in-sync set, this master confirms nothing while the votes are open.
-        if is_over || self.nodes[replica].data_received > end || self.has_in_sync_set() {
+        if has_given_up || self.has_in_sync_set() {
             return true;
+        }
+        probe::mark(Mark::PauseOutlastsTimeout);
+        if matches!(self.state(), State::Fail(DownReason::Minority | DownReason::Rejoining)) {
+            // It may not take an epoch now, and the answers so far will be outdated when it may.
+            self.manual.inquiries = (0, 0);
+            return false;
         }
         let has_answered = |node: &Node| {
             node.is_myself() || node.sibling || node.ping_sent == 0 && node.data_received >= asked

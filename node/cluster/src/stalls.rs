@@ -1,8 +1,8 @@
 //! A node that has not run for a while, for example in a stopped process or during a slow command, has missed the news.
 //!
-//! A master may have been replaced meanwhile: after the node timeout, or in a manual failover whose pause is over. The
-//! requests in its sockets could run before the packets that say so, and their writes would be lost. So it serves again
-//! only when these packets have had time to arrive. With synchronous replication, its lease does that.
+//! A master may have been replaced meanwhile. The requests in its sockets could run before the packets that say so, and
+//! their writes would be lost. So it serves again only when these packets have had time to arrive. With synchronous
+//! replication, its lease does that.
 
 use base::probe::{self, Mark};
 
@@ -12,11 +12,13 @@ use crate::state::Cluster;
 
 /// How long a master waits after a stall to hear whether it has been replaced, ms.
 const NEWS_MS: u64 = 1000;
+/// A node whose tick is later than this has stalled, and is not just busy, ms.
+const BUSY_MS: u64 = 200;
 
 impl Cluster {
-    /// A clock that stands still while a tick is overdue. Waits for packets use it, because a stalled node reads none.
+    /// A clock that stands still during a stall. Waits for packets use it, because a stalled node reads none.
     pub(crate) fn time_awake(&self, now: u64) -> u64 {
-        self.clock_awake + now.min(self.next_tick).saturating_sub(self.clock)
+        self.clock_awake + now.min(self.next_tick + BUSY_MS).saturating_sub(self.clock)
     }
 
     pub(crate) fn set_clock(&mut self, now: u64) {
@@ -75,21 +77,16 @@ impl Cluster {
             .iter()
             .chain(&predecessor)
             .any(|it| self.may_return_to_take_over(&self.nodes[*it]));
+        let is_at_risk = has_successor && myself.serves_slots() && !self.config.synchronous;
         // A timeout can be as short as the time between two ticks.
-        let of_failure = has_successor.then(|| (now + timeout).max(self.next_tick + timeout / 2));
-        let of_pause = self.manual.paused_until().map(|end| end.max(self.next_tick.max(now) + NEWS_MS));
-        let is_at_risk = myself.serves_slots() && !self.config.synchronous;
-        self.health.stall_deadline = of_failure.into_iter().chain(of_pause).min().filter(|_| is_at_risk);
+        self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));
     }
 
     /// Called in each event, after the clock is set.
     pub(crate) fn check_stall(&mut self, now: u64) {
         if self.stall_deadline().is_some_and(|deadline| now > deadline) {
             probe::mark(Mark::StalledMasterAwaitsNews);
-            self.log_warning(
-                "This primary has not run for a while, and waits to hear whether a replica has replaced it."
-                    .into(),
-            );
+            self.log_warning("This primary has not run for the node timeout, and waits to hear whether a replica has replaced it.".into());
             self.health.awaits_news_until = Some(self.clock_awake + NEWS_MS.min(self.config.node_timeout));
             (self.health.is_unsure_of_role, self.todo.update_state) = (true, true);
         }

@@ -23,7 +23,7 @@ fn a_master_that_was_replaced_during_a_stall_acknowledges_no_write() {
 }
 
 #[test]
-fn nor_does_one_that_stalls_for_the_whole_pause_of_a_manual_failover() {
+fn nor_does_one_that_stalls_for_twice_the_timeout_of_a_manual_failover() {
     let (masters, replicas) = cluster([Ours, Ours, Ours], &[(Ours, 0)]);
     let (master, voters, replica) = (&masters[0], &masters[1..], &replicas[0]);
     let timeouts = "CONFIG SET cluster-node-timeout 60000 cluster-manual-failover-timeout 2000";
@@ -38,13 +38,12 @@ fn nor_does_one_that_stalls_for_the_whole_pause_of_a_manual_failover() {
     writer.send(b"INCR b\r\n");
     master.freeze();
     voters.iter().for_each(Process::thaw);
-    wait_until("the replica has taken over, and the pause is over", || {
+    wait_until("the replica has taken over, and the node timeout has passed", || {
         is_master(replica.port) && ask(replica.port, "CLUSTER NODES").contains("fail")
     });
     master.thaw();
-    if let Some(Value::Integer(_)) = writer.read() {
-        assert_eq!(ask(replica.port, "GET b"), "1");
-    }
+    let reply = writer.read().expect("the client stays connected").text();
+    assert!(reply.starts_with("MOVED") || reply.starts_with("CLUSTERDOWN"), "{reply}");
 }
 
 /// A process of three cores, and a replica of its last core.

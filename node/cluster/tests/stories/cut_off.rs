@@ -123,9 +123,9 @@ fn a_second_stall_does_not_use_up_that_second() {
         net.with(0, |node, now| node.tick(now));
         net.now += 1500;
         net.with(0, event);
-        net.advance(700);
+        net.advance(600);
         assert_eq!(net.nodes[0].settle_role(), None);
-        net.advance(400);
+        net.advance(500);
         assert_eq!(net.nodes[0].settle_role(), Some(true));
     }
 }

@@ -1,6 +1,6 @@
 //! Failovers on order: of operators, several at a time, and of a master that is about to end.
 
-use cluster::{Config, Effect, FailoverMode, NoFailover, ProcessId};
+use cluster::{Config, Effect, FailoverMode, ProcessId};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -67,18 +67,6 @@ fn a_request_that_is_lost_with_its_link_is_repeated() {
 }
 
 #[test]
-fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
-    let mut net = Net::cluster(3, 3);
-    net.doomed = Some(3);
-    order(&mut net, &[3], FailoverMode::Graceful);
-    assert_eq!(masters(&net), [0, 1, 2, 3]);
-    until(&mut net, "the pause ends", 6000, |net| net.seen.contains(&(0, Effect::ResumeClients)));
-    net.restart(3);
-    net.advance(3000);
-    assert_eq!(masters(&net), [0, 1, 2]);
-}
-
-#[test]
 fn a_master_that_has_missed_the_win_does_not_outbid_the_winner() {
     for away in [4900, 5200, 9000, 12_000] {
         let mut net = Net::cluster(3, 3);
@@ -95,22 +83,81 @@ fn a_master_that_has_missed_the_win_does_not_outbid_the_winner() {
     }
 }
 
+/// Node 3 wins, and fails before anybody has heard of that. Its master has the default node timeout.
+fn unheard_win() -> Net {
+    let mut net = Net::cluster(3, 3);
+    net.with(0, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(0) }, now));
+    net.doomed = Some(3);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    assert_eq!(masters(&net), [0, 1, 2, 3]);
+    net
+}
+
+/// Whether node 0 takes writes.
+fn takes_writes(net: &Net) -> bool {
+    let last_pause = net.seen.iter().rev().find_map(|seen| match seen {
+        (0, Effect::PauseClients { until }) => Some(until.unwrap_or(u64::MAX)),
+        (0, Effect::ResumeClients) => Some(0),
+        _ => None,
+    });
+    net.nodes[0].is_ok() && last_pause.is_none_or(|until| until <= net.now)
+}
+
+fn assert_winner_is_outbid(mut net: Net, case: &str) {
+    until(&mut net, "writes", 20_000, takes_writes);
+    assert!(net.nodes[0].myself().config_epoch > net.nodes[3].myself().config_epoch, "{case}");
+    net.restart(3);
+    net.advance(3000);
+    assert_eq!(masters(&net), [0, 1, 2], "{case}");
+}
+
 #[test]
-fn a_master_that_stalls_through_its_pause_does_not_resume_before_it_hears_of_the_win() {
-    for (stall, serves) in [(4000, true), (6000, false), (11_000, false)] {
-        let mut net = Net::cluster(3, 3);
-        net.with(0, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(0) }, now));
-        // Only an order can promote it.
-        net.with(3, |node, now| {
-            node.set_config(Config { replica_no_failover: NoFailover::Yes, ..config(3) }, now)
-        });
-        net.advance(2000);
-        net.offsets.insert(0, 100);
-        order(&mut net, &[3], FailoverMode::Graceful);
-        net.now += stall;
-        net.nodes[0].tick(net.now);
-        assert_eq!(net.nodes[0].is_ok(), serves, "after {stall} ms");
+fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
+    let mut net = unheard_win();
+    until(&mut net, "the pause ends", 6000, takes_writes);
+    assert_winner_is_outbid(net, "no further fault");
+}
+
+#[test]
+fn nor_does_it_replace_one_that_has_stalled_and_reads_an_old_packet_of_it() {
+    for stall in [5100, 11_000, 20_000] {
+        for reads_first in [false, true] {
+            let mut net = unheard_win();
+            net.now += stall;
+            if !reads_first {
+                net.with(0, |node, now| node.tick(now));
+            }
+            let old = net.last_sent[&3].clone();
+            net.deliver_on_new_link(0, &old);
+            assert_winner_is_outbid(net, &format!("{stall} ms, {reads_first}"));
+        }
     }
+}
+
+#[test]
+fn nor_one_that_was_cut_off() {
+    for away in [11_000, 30_000] {
+        let mut net = unheard_win();
+        net.silent.insert(0);
+        net.advance(away);
+        assert!(!takes_writes(&net), "{away} ms");
+        // Its clients get an error instead of waiting for the end of the partition.
+        assert_eq!(net.seen.contains(&(0, Effect::ResumeClients)), !net.nodes[0].is_ok());
+        net.silent.clear();
+        assert_winner_is_outbid(net, &format!("{away} ms"));
+    }
+}
+
+#[test]
+fn a_master_needs_no_voter_and_no_epoch_to_resume_if_its_replica_has_given_up() {
+    let mut net = Net::cluster(3, 3);
+    net.with(0, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(0) }, now));
+    let epoch = net.nodes[0].myself().config_epoch;
+    net.silent.extend([1, 2]);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    assert!(!takes_writes(&net));
+    until(&mut net, "writes", 5500, takes_writes);
+    assert_eq!(net.nodes[0].myself().config_epoch, epoch);
 }
 
 #[test]

@@ -62,6 +62,9 @@ pub enum Throttle {
     Siblings,
 }
 
+/// The end of a pause without a time limit.
+pub const UNLIMITED: u64 = i64::MAX as u64;
+
 /// One pause.
 #[derive(Debug, Clone, Copy)]
 struct Period {

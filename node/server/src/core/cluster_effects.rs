@@ -8,7 +8,7 @@ use cluster::{BalanceMode, Effect, Save, SiblingMessage};
 use config::{Config, RoleBalance};
 use runtime::log;
 
-use crate::client::pause::{PauseReason, PauseScope};
+use crate::client::pause::{PauseReason, PauseScope, UNLIMITED};
 use crate::cluster_node::maintenance::notify::{notify_of_failover, notify_of_slot_moves};
 use crate::cluster_node::nodes_file::{
     Announcement, order_when_saved, save_nodes_conf, send_packet_when_saved, send_when_saved, sync_nodes_conf,
@@ -115,13 +115,15 @@ impl Core {
                 self.replication.restart_history(&mut self.clients);
                 self.replication.break_process_history();
             }
-            Effect::PauseClients { until } if self.pause.is_for_failover() => self.pause_for_failover(until),
+            Effect::PauseClients { until } if self.pause.is_for_failover() => {
+                self.pause_for_failover(until.unwrap_or(UNLIMITED));
+            }
             // The offset has to include the scripts that have begun, so `resume_script` begins the pause.
             Effect::PauseClients { until } => {
                 if self.scripting.is_busy() {
                     probe::mark(Mark::ScriptDelaysFailover);
                 }
-                self.scripting.postpone_pause(Some(until));
+                self.scripting.postpone_pause(Some(until.unwrap_or(UNLIMITED)));
                 self.scheduler.keep_awake();
             }
             Effect::ResumeClients => {

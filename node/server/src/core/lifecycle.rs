@@ -7,7 +7,7 @@ use config::Config;
 
 use crate::blocking::unblock::remove_blocked;
 use crate::client::connection::Client;
-use crate::client::pause::{PauseReason, PauseScope, Throttle};
+use crate::client::pause::{PauseReason, PauseScope, Throttle, UNLIMITED};
 use crate::client::transaction::Transaction;
 use crate::connections::limits;
 use crate::core::{Core, Message};
@@ -173,7 +173,7 @@ impl Core {
     /// Begins a pause without a time limit, or without a `scope` ends it.
     pub fn set_pause(&mut self, reason: PauseReason, scope: Option<PauseScope>) {
         if let Some(scope) = scope {
-            self.pause.start(reason, i64::MAX as u64, scope);
+            self.pause.start(reason, UNLIMITED, scope);
         } else {
             self.pause.stop(reason);
             self.resume_paused();

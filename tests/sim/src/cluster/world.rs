@@ -367,7 +367,7 @@ impl World {
                 self.outcome.promotions += 1;
             }
             Effect::PauseClients { until } => {
-                self.nodes[i].paused_until = self.nodes[i].world_time(until);
+                self.nodes[i].paused_until = until.map_or(u64::MAX, |until| self.nodes[i].world_time(until));
                 let life = self.nodes[i].life;
                 self.push(self.now + 1, Event::Paused { node: i, life });
             }

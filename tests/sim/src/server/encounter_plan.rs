@@ -42,6 +42,7 @@ const ENCOUNTERS: &[Encounter] = &[
     (&[Failover], &[SlowScript], &[Pair], |setup| !setup.scripts_block()),
     (&[Failover], &[SlowScript, Workers, ReadReplica], &[Pair], |_| true),
     (&[Failover], &[Client, Delay], &[Replicated], |setup| setup.replicas() > 1),
+    (&[Failover], &[Stop], &[Replicated], |setup| !setup.is_synchronous && !setup.link_delay.is_zero()),
     (ENDS, &[LimitMemory, Cache], &[Single], |setup| setup.appendonly),
     (&[Kill, Shutdown], &[Cache, Cut], &[Pair], |setup| has_only_snapshots(setup) && !setup.is_synchronous),
     (ENDS, &[SlowScript, Workers, Flush, MoveSlots], &[Masters, Pair, Pair, Replicated], |_| true),
@@ -81,7 +82,13 @@ pub fn draw(dice: &mut Dice) -> Plan {
         // Two coordinators run at once only if they have no core in common.
         (setup.cores, setup.is_crowded) = (dice.between(4, 6), false);
     }
-    let others = [Client, others[first], others[(first + 1) % others.len()], dice.pick(others)];
+    let mut others = [Client, others[first], others[(first + 1) % others.len()], dice.pick(others)];
+    if (operation, others[1]) == (Failover, Stop) {
+        // One stop can outlast the timeout of the failover, as with the default timeouts, and be too short to excuse a loss.
+        others[2..].fill(Client);
+        setup.node_timeout = Duration::from_secs(3);
+        setup.tuning.insert("cluster-manual-failover-timeout".to_owned(), "500".to_owned());
+    }
     // What a move has left in the files shows only in a crash.
     let crashes = MOVES.contains(&operation)
         && !setup.has_replicas()
@@ -126,6 +133,7 @@ fn draw_round(
                 // The other nodes notice an outage only after the node timeout.
                 SlowScript if is_outage => (during + setup.node_timeout + part(dice, length / 4), length / 8),
                 SlowScript => (during, dice.micros(60_000, 300_000)),
+                Stop if operation == Failover => (during, dice.micros(800_000, 1_450_000)),
                 Cut => (before, dice.micros(3_000_000, 4_000_000)),
                 LimitMemory | BackgroundSave | FullDisk | FailingDisk | Delay | Stop => (before, 4 * window),
                 _ if action.client_length().is_some() => (before, window),
