@@ -258,6 +258,7 @@ impl Cluster {
     /// Ends the manual failover of a replica that takes over.
     pub(crate) fn complete_manual_failover(&mut self) {
         self.predecessor_paused_at = self.manual.master_offset;
+        self.predecessor_resumes = self.manual.is_answered.then_some(self.manual.end);
         self.reset_manual_failover();
     }
 

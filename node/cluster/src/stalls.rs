@@ -1,8 +1,8 @@
 //! A node that has not run for a while, for example in a stopped process or during a slow command, has missed the news.
 //!
-//! A master may have been replaced meanwhile. The requests in its sockets could run before the packets that say so, and
-//! their writes would be lost. So it serves again only when these packets have had time to arrive. With synchronous
-//! replication, its lease does that.
+//! A master may have been replaced meanwhile, or outbid by a predecessor that has not heard of its win (`manual_failover`).
+//! The requests in its sockets could run before the packets that say so, and their writes would be lost. So it serves
+//! again only when these packets have had time to arrive. With synchronous replication, its lease does that.
 
 use base::probe::{self, Mark};
 
@@ -77,16 +77,22 @@ impl Cluster {
             .iter()
             .chain(&predecessor)
             .any(|it| self.may_return_to_take_over(&self.nodes[*it]));
-        let is_at_risk = has_successor && myself.serves_slots() && !self.config.synchronous;
         // A timeout can be as short as the time between two ticks.
-        self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));
+        let failure = has_successor.then(|| (now + timeout).max(self.next_tick + timeout / 2));
+        let outbid =
+            predecessor.and(self.predecessor_resumes).map(|at| at.max(self.next_tick.max(now) + BUSY_MS));
+        let is_at_risk = myself.serves_slots() && !self.config.synchronous;
+        self.health.stall_deadline = failure.into_iter().chain(outbid).min().filter(|_| is_at_risk);
     }
 
     /// Called in each event, after the clock is set.
     pub(crate) fn check_stall(&mut self, now: u64) {
         if self.stall_deadline().is_some_and(|deadline| now > deadline) {
             probe::mark(Mark::StalledMasterAwaitsNews);
-            self.log_warning("This primary has not run for the node timeout, and waits to hear whether a replica has replaced it.".into());
+            self.log_warning(
+                "This primary has not run for a while, and waits to hear whether a replica has replaced it."
+                    .into(),
+            );
             self.health.awaits_news_until = Some(self.clock_awake + NEWS_MS.min(self.config.node_timeout));
             (self.health.is_unsure_of_role, self.todo.update_state) = (true, true);
         }

@@ -118,6 +118,8 @@ pub struct Cluster {
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
+    /// When that master may outbid this one, unless it has heard of the win.
+    pub(crate) predecessor_resumes: Option<u64>,
     /// The master that this node has replaced, and the epoch of that failover, until that node is known as a replica.
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
@@ -213,6 +215,7 @@ impl Cluster {
             suspicions: Suspicions::default(),
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
+            predecessor_resumes: None,
             leaving: None,
             predecessor: None,
             was_absent: true,

@@ -1,5 +1,7 @@
 //! A master that continues after a stall acknowledges no write that its successor lacks.
 
+use std::fs;
+
 use kit::{Client, Process, Value, ringmaster, wait_until};
 
 use super::{ask, is_master, pair};
@@ -44,6 +46,29 @@ fn nor_does_one_that_stalls_for_twice_the_timeout_of_a_manual_failover() {
     master.thaw();
     let reply = writer.read().expect("the client stays connected").text();
     assert!(reply.starts_with("MOVED") || reply.starts_with("CLUSTERDOWN"), "{reply}");
+}
+
+#[test]
+fn nor_does_a_winner_whose_disk_has_kept_it_silent_until_it_was_outbid() {
+    let (masters, replicas) = cluster([Ours, Ours, Ours], &[(Ours, 0)]);
+    let (voters, winner) = (&masters[1..], &replicas[0]);
+    for node in masters.iter().chain(&replicas) {
+        assert_eq!(ask(node.port, "CONFIG SET cluster-node-timeout 60000"), "OK");
+    }
+    let (mut writer, away) = (Client::connect(winner.port), winner.folder.with_extension("away"));
+    voters.iter().for_each(Process::freeze);
+    assert_eq!(writer.line("CLUSTER FAILOVER"), Value::ok());
+    wait_until("it asks for votes", || winner.log().contains("Starting a failover election"));
+    assert_eq!(writer.line("CLUSTER SAVECONFIG"), Value::ok());
+    fs::rename(&winner.folder, &away).unwrap();
+    voters.iter().for_each(Process::thaw);
+    let has_logged = |words| fs::read_to_string(away.join("log")).unwrap().contains(words);
+    wait_until("it has won", || has_logged("election won"));
+    writer.send(b"INCR b\r\n");
+    wait_until("it has been outbid", || has_logged("Reconfiguring myself as a replica"));
+    fs::rename(&away, &winner.folder).unwrap();
+    let reply = writer.read();
+    assert!(!matches!(reply, Some(Value::Integer(_))), "{reply:?}");
 }
 
 /// A process of three cores, and a replica of its last core.

@@ -149,6 +149,18 @@ fn nor_one_that_was_cut_off() {
 }
 
 #[test]
+fn a_winner_that_has_stalled_until_it_may_be_outbid_waits_for_news() {
+    for (stall, is_unsure) in [(4000, false), (5500, true)] {
+        let mut net = Net::cluster(3, 3);
+        net.with(3, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(3) }, now));
+        net.doomed = Some(3);
+        order(&mut net, &[3], FailoverMode::Graceful);
+        net.nodes[3].tick(net.now + stall);
+        assert_eq!((net.nodes[3].is_unsure_of_role(), net.nodes[3].is_ok()), (is_unsure, !is_unsure));
+    }
+}
+
+#[test]
 fn a_master_needs_no_voter_and_no_epoch_to_resume_if_its_replica_has_given_up() {
     let mut net = Net::cluster(3, 3);
     net.with(0, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(0) }, now));

@@ -20,6 +20,11 @@ impl Core {
     }
 }
 
+/// Called when a master becomes a replica. If its disk has kept it from announcing a claim, its successor knows nothing of that.
+pub fn drop_replies_of_unsaved_claim(core: &mut Core) {
+    core.replication.has_lost_replies |= core.node.has_unsaved_claim();
+}
+
 /// Called once per iteration, after its commands and [`Core::notice_stall`].
 #[inline]
 pub fn hold_replies_after_stall(core: &mut Core) {
