@@ -179,9 +179,15 @@ async fn advance(
                 && (view.myself.open_slots.contains(&slot) || view.owns(slot) && view.node != target.node)
         };
         let Some(view) = views.iter().find(is_behind) else { return Some(()) };
+        // A source that has restarted from a snapshot has old copies of the keys, and leaves them to the operator.
+        let has_old_copies =
+            !world.setup.appendonly && view.myself.importing.contains(&slot) && !view.owns(slot);
+        if has_old_copies {
+            world.order(view.node, format!("CLUSTER FLUSHSLOT {slot}")).await;
+        }
         set(view.node, "NODE", master).await;
         // As in Redis, NODE does not end the MIGRATING of an owner that has keys. Its target has become its replica.
-        if view.node == target.node {
+        if view.node == target.node || has_old_copies {
             world.order(view.node, format!("CLUSTER SETSLOT {slot} STABLE")).await;
         }
         return None;
