@@ -63,6 +63,15 @@ impl Cluster {
         self.send_same_pong(self.others(), now);
     }
 
+    /// Called when the driver has dropped packets of this node. A ping is not repeated by itself while its link lasts.
+    pub fn repeat_heartbeats(&mut self, now: u64) {
+        self.broadcast_pong(now);
+        for node in self.nodes.select(|node| node.ping_sent != 0 && !node.in_handshake()) {
+            self.send_heartbeat(node, HeartbeatKind::Ping, now);
+        }
+        self.finish(now);
+    }
+
     /// Sends the same PONG to all nodes in `to`.
     pub(crate) fn send_same_pong(&mut self, to: Vec<NodeIndex>, now: u64) {
         let (reading, others): (Vec<_>, Vec<_>) =

@@ -79,6 +79,19 @@ fn a_master_that_has_stalled_gives_the_voters_time_to_answer() {
     });
 }
 
+/// Its driver drops packets while it cannot write `nodes.conf`.
+#[test]
+fn a_master_whose_pings_were_dropped_repeats_them_and_serves_on() {
+    let mut net = shards(15_000, 0);
+    net.mute.insert(0);
+    net.silent.insert(3);
+    net.advance(3000);
+    net.mute.clear();
+    net.with(0, |node, now| node.repeat_heartbeats(now));
+    net.advance(30_000);
+    assert!(!net.logged(0, "Cluster state changed: fail"));
+}
+
 #[test]
 fn the_deadline_of_a_stalled_master_ends_before_it_is_flagged() {
     each_case(|mut net, timeout, case| {

@@ -148,14 +148,18 @@ pub fn synced_nodes_conf(core: &mut Core, result: i32) {
 
 /// Completes a save: sends what waited for it, and saves the changes made meanwhile.
 fn saved_nodes_conf(core: &mut Core) {
-    if core.node.nodes_file.write_succeeded() {
-        warning!("The cluster configuration file can be written again.");
-    }
+    let had_failed = core.node.nodes_file.write_succeeded();
     let write = core.node.nodes_file.complete_save();
     while let Some(held) = core.node.nodes_file.next_released() {
         send_held(core, held);
     }
     write_nodes_conf(core, write, &mut None);
+    if had_failed {
+        warning!("The cluster configuration file can be written again.");
+        core.update_cluster_facts();
+        core.cluster.repeat_heartbeats(core.env.bus_now());
+        core.cluster_changed();
+    }
 }
 
 /// Writes and syncs all changes, blocking. For the end of the process.
