@@ -86,6 +86,7 @@ mod stored;
 mod successors;
 mod tick;
 pub mod trunk;
+mod unheard_win;
 mod voting;
 pub mod wire;
 

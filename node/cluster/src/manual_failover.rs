@@ -22,10 +22,8 @@ use crate::health::{DownReason, State};
 use crate::node::{Node, NodeIndex};
 use crate::state::{Cluster, Replication};
 use crate::tick::TICK_MS;
+use crate::unheard_win::Inquiry;
 use crate::wire::{Body, Header, HeartbeatKind, own_flag};
-
-/// How often the voters must answer before a master outbids its replica. The UPDATE about a winner follows the first answer.
-const INQUIRIES: u8 = 2;
 
 /// The mode of CLUSTER FAILOVER.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,8 +57,8 @@ pub(crate) struct ManualFailover {
     pub(crate) paused: bool,
     /// On the master: whether the only request was one for the balance.
     is_optional: bool,
-    /// On the master: how often and when it has last pinged the voters since the timeout.
-    inquiries: (u8, u64),
+    /// On the master: its pings to the voters since the timeout.
+    inquiry: Inquiry,
     /// On the master: until when it may be reading packets that have waited during a stall.
     reads_old_until: u64,
     /// On the master: whether it has interrupted the pause, because it refuses all writes in a minority.
@@ -87,6 +85,11 @@ pub(crate) struct ManualFailover {
 impl ManualFailover {
     pub(crate) fn in_progress(&self) -> bool {
         self.end != 0
+    }
+
+    /// On the replica: the timeout, if the master has paused its clients.
+    pub(crate) fn end_of_pause(&self) -> Option<u64> {
+        self.is_answered.then_some(self.end)
     }
 
     /// Whether the replica may ask for votes.
@@ -208,7 +211,7 @@ impl Cluster {
         self.manual.end = now + self.config.manual_failover_timeout;
         // Whether the offset means anything to another replica is for the driver to say.
         self.manual.paused &= self.manual.replica == Some(sender);
-        (self.manual.replica, self.manual.inquiries) = (Some(sender), (0, 0));
+        (self.manual.replica, self.manual.inquiry) = (Some(sender), Inquiry::default());
         self.manual.is_cut_off = false;
         self.effects.push_back(Effect::PauseClients { until: None });
         let label = self.nodes[sender].label();
@@ -258,7 +261,6 @@ impl Cluster {
     /// Ends the manual failover of a replica that takes over.
     pub(crate) fn complete_manual_failover(&mut self) {
         self.predecessor_paused_at = self.manual.master_offset;
-        self.predecessor_resumes = self.manual.is_answered.then_some(self.manual.end);
         self.reset_manual_failover();
     }
 
@@ -309,7 +311,7 @@ impl Cluster {
         }
         let is_overdue = self.manual.in_progress() && (now > self.manual.end || self.is_abandoned(now));
         if !is_overdue {
-            self.manual.inquiries = (0, 0);
+            self.manual.inquiry = Inquiry::default();
         } else if self.outbid_silent_replica(now) {
             self.log_warning("Manual failover timed out.".into());
             self.reset_manual_failover();
@@ -334,9 +336,7 @@ impl Cluster {
 
     /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
     fn outbid_silent_replica(&mut self, now: u64) -> bool {
-        let ManualFailover { end, replica: Some(replica), paused: true, inquiries: (count, asked), .. } =
-            self.manual
-        else {
+        let ManualFailover { end, replica: Some(replica), paused: true, inquiry, .. } = self.manual else {
             return true;
         };
         let has_given_up = self.nodes[replica].data_received > end.max(self.manual.reads_old_until);
@@ -347,25 +347,19 @@ impl Cluster {
         probe::mark(Mark::PauseOutlastsTimeout);
         if matches!(self.state(), State::Fail(DownReason::Minority | DownReason::Rejoining)) {
             // It may not take an epoch now, and the answers so far will be outdated when it may.
-            self.manual.inquiries = (0, 0);
+            self.manual.inquiry = Inquiry::default();
             return false;
         }
-        let has_answered = |node: &Node| {
-            node.is_myself() || node.sibling || node.ping_sent == 0 && node.data_received >= asked
-        };
-        if count > 0 && !self.most_masters(has_answered) {
-            return false;
-        }
-        if count < INQUIRIES {
-            self.manual.inquiries = (count + 1, now);
-            for voter in self.nodes.select(|node| node.is_voter() && !node.is_myself()) {
-                self.send_heartbeat(voter, HeartbeatKind::Ping, now);
-            }
+        let has_answered = |node: &Node| node.is_myself() || node.sibling || inquiry.is_answered_by(node);
+        if let Some(inquiry) = self.inquire(inquiry, has_answered, now) {
+            self.manual.inquiry = inquiry;
             return false;
         }
         if self.accepted_roster().is_some_and(|roster| self.config.is_group && roster == self.roster()) {
             self.decree(self.roster().clone(), now);
         } else if !self.config.is_group && !self.may_be_replaced() && self.bump_epoch() {
+            // After a restart without that epoch, the winner would replace it.
+            self.effects.push_back(Effect::HoldRepliesUntilSaved);
             self.broadcast_pong(now);
         }
         true

@@ -295,11 +295,16 @@ impl Cluster {
         }
         self.slots.recent_imports = taken_over;
         self.take_final_offers(now);
+        let end_of_pause = self.manual.end_of_pause();
         self.complete_manual_failover();
         self.election.forget();
         self.begin_own_sets(old_master, now);
         self.update_state(now);
         self.save_later(true);
         self.broadcast_pong(now);
+        self.unheard_win = None;
+        if let Some(timeout) = end_of_pause {
+            self.doubt_win(timeout, now);
+        }
     }
 }

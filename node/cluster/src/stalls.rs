@@ -1,13 +1,12 @@
 //! A node that has not run for a while, for example in a stopped process or during a slow command, has missed the news.
 //!
-//! A master may have been replaced meanwhile, or outbid by a predecessor that has not heard of its win (`manual_failover`).
-//! The requests in its sockets could run before the packets that say so, and their writes would be lost. So it serves
-//! again only when these packets have had time to arrive. With synchronous replication, its lease does that.
+//! A master may have been replaced meanwhile. The requests in its sockets could run before the packets that say so, and
+//! their writes would be lost. So it serves again only when these packets have had time to arrive. With synchronous
+//! replication, its lease does that.
 
 use base::probe::{self, Mark};
 
 use crate::health::{DownReason, State};
-use crate::node::NodeIndex;
 use crate::state::Cluster;
 
 /// How long a master waits after a stall to hear whether it has been replaced, ms.
@@ -41,7 +40,7 @@ impl Cluster {
         self.health.stall_deadline
     }
 
-    /// Whether this node has stalled as a master, and [`Cluster::settle_role`] has not said yet what has come of that.
+    /// Whether this node has stalled as a master or won a manual failover, and [`Cluster::settle_role`] has not said yet what has come of that.
     #[inline]
     pub fn is_unsure_of_role(&self) -> bool {
         self.health.is_unsure_of_role
@@ -54,6 +53,7 @@ impl Cluster {
             // The answers of the voters may be waiting to be read.
             _ if self.health.awaits_news_until.is_some() => return None,
             State::Fail(DownReason::Minority | DownReason::Unconfirmed) => false,
+            _ if self.may_be_outbid() => return None,
             State::Ok | State::Fail(DownReason::SlotsUncovered) if !self.suspicions.poll.is_open() => true,
             _ => return None,
         };
@@ -68,21 +68,15 @@ impl Cluster {
     pub(crate) fn renew_stall_deadline(&mut self, now: u64) {
         let (myself, timeout) = (self.myself(), self.config.node_timeout);
         // The master that has just made way may be a replica already, without having said so.
-        let is_about_to_follow = |it: &NodeIndex| {
-            self.nodes[*it].is_master() && !self.nodes[*it].is_failed() && self.same_shard(*it, self.me)
-        };
-        let predecessor = self.predecessor.and_then(|(id, _)| self.nodes.find(id)).filter(is_about_to_follow);
+        let predecessor = self.unaware_predecessor();
         let has_successor = myself
             .replicas
             .iter()
             .chain(&predecessor)
             .any(|it| self.may_return_to_take_over(&self.nodes[*it]));
+        let is_at_risk = has_successor && myself.serves_slots() && !self.config.synchronous;
         // A timeout can be as short as the time between two ticks.
-        let failure = has_successor.then(|| (now + timeout).max(self.next_tick + timeout / 2));
-        let outbid =
-            predecessor.and(self.predecessor_resumes).map(|at| at.max(self.next_tick.max(now) + BUSY_MS));
-        let is_at_risk = myself.serves_slots() && !self.config.synchronous;
-        self.health.stall_deadline = failure.into_iter().chain(outbid).min().filter(|_| is_at_risk);
+        self.health.stall_deadline = is_at_risk.then(|| (now + timeout).max(self.next_tick + timeout / 2));
     }
 
     /// Called in each event, after the clock is set.
@@ -90,7 +84,7 @@ impl Cluster {
         if self.stall_deadline().is_some_and(|deadline| now > deadline) {
             probe::mark(Mark::StalledMasterAwaitsNews);
             self.log_warning(
-                "This primary has not run for a while, and waits to hear whether a replica has replaced it."
+                "This primary has not run for the node timeout, and waits to hear whether a replica has replaced it."
                     .into(),
             );
             self.health.awaits_news_until = Some(self.clock_awake + NEWS_MS.min(self.config.node_timeout));

@@ -37,6 +37,7 @@ use crate::slot_set::SlotSet;
 use crate::slots::Slots;
 use crate::stats::Stats;
 use crate::trunk::Outbox;
+use crate::unheard_win::UnheardWin;
 use crate::voting::UsedEpochs;
 use crate::wire::HeartbeatKind;
 
@@ -118,8 +119,7 @@ pub struct Cluster {
     pub(crate) suspicions: Suspicions,
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
-    /// When that master may outbid this one, unless it has heard of the win.
-    pub(crate) predecessor_resumes: Option<u64>,
+    pub(crate) unheard_win: Option<UnheardWin>,
     /// The master that this node has replaced, and the epoch of that failover, until that node is known as a replica.
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
@@ -215,7 +215,7 @@ impl Cluster {
             suspicions: Suspicions::default(),
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
-            predecessor_resumes: None,
+            unheard_win: None,
             leaving: None,
             predecessor: None,
             was_absent: true,

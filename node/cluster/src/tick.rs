@@ -93,6 +93,7 @@ impl Cluster {
         self.settle_moves(now);
         self.expire_recent_imports();
         self.expire_manual_failover(now);
+        self.confirm_win(now);
         if self.myself().is_replica() {
             self.continue_manual_failover();
         }
@@ -153,6 +154,7 @@ impl Cluster {
     fn is_idle(&self) -> bool {
         self.is_ok()
             && !self.manual.in_progress()
+            && self.unheard_win.is_none()
             && !self.awaits_acceptance()
             && (self.slots.in_contact_since.is_none() || self.myself().is_replica())
             && self.siblings.heard.is_empty()

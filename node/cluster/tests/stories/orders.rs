@@ -148,16 +148,44 @@ fn nor_one_that_was_cut_off() {
     }
 }
 
+/// Node 3 wins while its master is cut off, and is then cut off itself for `silence` ms.
+fn win_without_master(silence: u64) -> Net {
+    let mut net = Net::cluster(3, 3);
+    (0..6).for_each(|i| {
+        net.with(i, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(i) }, now))
+    });
+    net.offsets.insert(0, 100);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    net.silent.insert(0);
+    net.offsets.insert(3, 100);
+    until(&mut net, "the win", 1000, |net| net.nodes[3].myself().is_master());
+    net.silent.insert(3);
+    net.advance(silence);
+    net.silent.remove(&3);
+    net.reset_links(3);
+    net
+}
+
 #[test]
-fn a_winner_that_has_stalled_until_it_may_be_outbid_waits_for_news() {
-    for (stall, is_unsure) in [(4000, false), (5500, true)] {
-        let mut net = Net::cluster(3, 3);
-        net.with(3, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(3) }, now));
-        net.doomed = Some(3);
-        order(&mut net, &[3], FailoverMode::Graceful);
-        net.nodes[3].tick(net.now + stall);
-        assert_eq!((net.nodes[3].is_unsure_of_role(), net.nodes[3].is_ok()), (is_unsure, !is_unsure));
-    }
+fn a_winner_is_sure_of_its_role_when_its_master_follows_or_the_voters_have_heard_of_it_in_time() {
+    let mut net = Net::cluster(3, 3);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    assert!(net.nodes[3].is_unsure_of_role());
+    assert_eq!(net.nodes[3].settle_role(), Some(true));
+
+    let mut net = win_without_master(100);
+    assert_eq!(net.nodes[3].settle_role(), None);
+    net.advance(1000);
+    assert_eq!(net.nodes[3].settle_role(), Some(true));
+}
+
+#[test]
+fn a_winner_that_has_no_answer_in_time_waits_for_its_master_to_fail() {
+    let mut net = win_without_master(5500);
+    net.advance(5000);
+    assert_eq!(net.nodes[3].settle_role(), None);
+    net.advance(20_000);
+    assert_eq!(net.nodes[3].settle_role(), Some(true));
 }
 
 #[test]

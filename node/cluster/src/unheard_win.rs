@@ -1,0 +1,88 @@
+//! The winner of a manual failover may be silent for a while, because of a stall or its disk. Its predecessor then
+//! outbids it (`manual_failover`), and the writes that the winner has accepted are lost.
+//!
+//! So the winner is unsure of its role (`stalls`) until its predecessor follows it or has failed. It is enough if most
+//! masters have heard of it before the timeout, because the predecessor asks them first.
+
+use crate::node::{Node, NodeIndex};
+use crate::state::Cluster;
+use crate::wire::HeartbeatKind;
+
+/// How often the voters must answer. The first answer may be old, and an UPDATE about a winner follows it.
+const ROUNDS: u8 = 2;
+
+/// Rounds of pings to the voters, after which most of them have exchanged their news with this node.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Inquiry {
+    rounds: u8,
+    asked: u64,
+}
+
+impl Inquiry {
+    pub(crate) fn is_answered_by(&self, node: &Node) -> bool {
+        node.ping_sent == 0 && node.data_received >= self.asked
+    }
+}
+
+/// A win that the predecessor may not have heard of.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UnheardWin {
+    /// The end of the failover, after which the predecessor may outbid it.
+    timeout: u64,
+    inquiry: Inquiry,
+}
+
+impl Cluster {
+    /// Takes the next step of `inquiry`. Returns what it has become, or `None` if it is complete.
+    pub(crate) fn inquire(
+        &mut self,
+        inquiry: Inquiry,
+        has_answered: impl Fn(&Node) -> bool,
+        now: u64,
+    ) -> Option<Inquiry> {
+        if inquiry.rounds > 0 && !self.most_masters(has_answered) {
+            return Some(inquiry);
+        }
+        if inquiry.rounds == ROUNDS {
+            return None;
+        }
+        for voter in self.nodes.select(|node| node.is_voter() && !node.is_myself()) {
+            self.send_heartbeat(voter, HeartbeatKind::Ping, now);
+        }
+        Some(Inquiry { rounds: inquiry.rounds + 1, asked: now })
+    }
+
+    /// Called after the claim of a replica whose master has paused for a failover with this `timeout`.
+    pub(crate) fn doubt_win(&mut self, timeout: u64, now: u64) {
+        // A lease or a roster needs a majority anyway.
+        let is_at_risk = !self.config.synchronous && !self.config.is_group;
+        let Some(predecessor) = self.unaware_predecessor().filter(|_| is_at_risk) else { return };
+        self.unheard_win = Some(UnheardWin { timeout, inquiry: Inquiry::default() });
+        self.health.is_unsure_of_role = true;
+        // Redis 7.0 does not announce that it has become a replica.
+        self.send_heartbeat(predecessor, HeartbeatKind::Ping, now);
+    }
+
+    /// Called at every tick.
+    pub(crate) fn confirm_win(&mut self, now: u64) {
+        if !self.may_be_outbid() {
+            self.unheard_win = None;
+        } else if let Some(win) = self.unheard_win.filter(|win| now <= win.timeout) {
+            // The predecessor counts itself for this shard.
+            let has_answered = |node: &Node| !node.is_myself() && win.inquiry.is_answered_by(node);
+            let inquiry = self.inquire(win.inquiry, has_answered, now);
+            self.unheard_win = inquiry.map(|inquiry| UnheardWin { inquiry, ..win });
+        }
+    }
+
+    pub(crate) fn may_be_outbid(&self) -> bool {
+        self.unheard_win.is_some() && self.unaware_predecessor().is_some()
+    }
+
+    /// The master that has made way for this one, until it says that it is a replica, or fails.
+    pub(crate) fn unaware_predecessor(&self) -> Option<NodeIndex> {
+        self.predecessor.and_then(|(id, _)| self.nodes.find(id)).filter(|it| {
+            self.nodes[*it].is_master() && !self.nodes[*it].is_failed() && self.same_shard(*it, self.me)
+        })
+    }
+}
