@@ -54,8 +54,8 @@ impl Cluster {
 
     /// Called after the claim of a replica whose master has paused for a failover with this `timeout`.
     pub(crate) fn doubt_win(&mut self, timeout: u64, now: u64) {
-        // A lease or a roster needs a majority anyway.
-        let is_at_risk = !self.config.synchronous && !self.config.is_group;
+        // With synchronous replication, the predecessor does not outbid, and needs this node to confirm a write.
+        let is_at_risk = !self.config.synchronous;
         let Some(predecessor) = self.unaware_predecessor().filter(|_| is_at_risk) else { return };
         self.unheard_win = Some(UnheardWin { timeout, inquiry: Inquiry::default() });
         self.health.is_unsure_of_role = true;
@@ -68,14 +68,17 @@ impl Cluster {
         if !self.may_be_outbid() {
             self.unheard_win = None;
         } else if let Some(win) = self.unheard_win.filter(|win| now <= win.timeout) {
-            // The predecessor counts itself for this shard.
-            let has_answered = |node: &Node| !node.is_myself() && win.inquiry.is_answered_by(node);
+            // Outside a group, the predecessor counts itself for this shard.
+            let is_group = self.config.is_group;
+            let has_answered =
+                |node: &Node| if node.is_myself() { is_group } else { win.inquiry.is_answered_by(node) };
             let inquiry = self.inquire(win.inquiry, has_answered, now);
             self.unheard_win = inquiry.map(|inquiry| UnheardWin { inquiry, ..win });
         }
     }
 
-    pub(crate) fn may_be_outbid(&self) -> bool {
+    /// Whether this master must acknowledge no write yet.
+    pub fn may_be_outbid(&self) -> bool {
         self.unheard_win.is_some() && self.unaware_predecessor().is_some()
     }
 

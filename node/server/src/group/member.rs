@@ -111,8 +111,8 @@ impl Member {
             (Some(master), _) => {
                 Duty::Follow((master.address.ip.clone(), master.main_port(config.tls.replication)))
             }
-            (None, Some(roster)) => Duty::Lead(roster.source.clone()),
-            (None, None) => Duty::Idle,
+            (None, Some(roster)) if !self.cluster.may_be_outbid() => Duty::Lead(roster.source.clone()),
+            (None, _) => Duty::Idle,
         };
         match () {
             () if due == self.duty || self.is_saved() => due,
