@@ -228,13 +228,12 @@ impl HeldReplies {
         });
     }
 
-    /// Calls `each` with the frames of each sibling that wait for any of `sources`.
-    pub fn each_of_siblings(&self, sources: &[Source], mut each: impl FnMut(u16, &[u8])) {
+    /// Calls `each` with the frames of each sibling that wait for `source`.
+    pub fn each_of_siblings(&self, source: Source, mut each: impl FnMut(u16, &[u8])) {
         for (recipient, batches) in &self.batches {
             let (Recipient::Sibling(core) | Recipient::Readers(core)) = *recipient else { continue };
-            let waiting = batches.iter().filter(|(needed, _)| {
-                sources.iter().any(|source| needed.0[*source as usize] > self.passed(*source))
-            });
+            let waiting =
+                batches.iter().filter(|(needed, _)| needed.0[source as usize] > self.passed(source));
             waiting.for_each(|(_, replies)| each(core, &to_bytes(replies)));
         }
     }

@@ -141,7 +141,6 @@ impl Core {
                     || self.scripting.writes_here();
                 if !self.replication.is_replica() {
                     self.scripting.note_demotion(has_diverged);
-                    replication::drop_replies_of_unsaved_claim(self);
                 }
                 replication::follow(self, ip, port, full_sync || has_diverged);
                 pubsub::shard_changed(self);

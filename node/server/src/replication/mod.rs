@@ -64,7 +64,7 @@ pub use overruled::keep_copy_if_due;
 pub use replicas::{KEEPS_FILES, MEMBER_CAPABILITY, PROCESS_CAPABILITY};
 use replication::Id;
 pub use role::{NO_REPLICAS, diverge, follow, unfollow};
-pub use stalls::{drop_replies_of_unsaved_claim, hold_replies_after_stall};
+pub use stalls::hold_replies_after_stall;
 pub use stream::Stream;
 pub use synchronous::process::{Leader, ask_for_round, has_settled_replies};
 pub use synchronous::{

@@ -1,7 +1,8 @@
 //! With asynchronous replication, a master that has stalled may have been replaced (`cluster::stalls`).
 //!
 //! It refuses new writes from then on, but commands that were running or had been admitted have used its keys. So its replies
-//! wait until it knows its role, and their clients are closed if a successor may lack the writes.
+//! wait until it knows its role, and their clients are closed if a successor may lack the writes. The same holds for the winner
+//! of a manual failover, until it cannot be outbid (`cluster::unheard_win`).
 
 use crate::client::held_replies::Source;
 use crate::core::Core;
@@ -18,11 +19,6 @@ impl Core {
             self.cluster_changed();
         }
     }
-}
-
-/// Called when a master becomes a replica. If its disk has kept it from announcing a claim, its successor knows nothing of that.
-pub fn drop_replies_of_unsaved_claim(core: &mut Core) {
-    core.replication.has_lost_replies |= core.node.has_unsaved_claim();
 }
 
 /// Called once per iteration, after its commands and [`Core::notice_stall`].

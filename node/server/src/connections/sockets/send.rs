@@ -234,7 +234,7 @@ pub fn drop_unconfirmed_replies(core: &mut Core, unfinished: &[SessionId]) {
             others.entry(core).or_default().push(SessionId { core, index, generation });
         }
     };
-    core.held_replies.each_of_siblings(&[Source::Replicas, Source::NodesConf], &mut collect);
+    core.held_replies.each_of_siblings(Source::Replicas, &mut collect);
     core.mesh.for_each_replies(|core, frames| collect(core, frames));
     core.ingress.deferred().for_each(|(core, frames)| collect(core, frames));
     // The frames follow as usual, and find their clients closed.
