@@ -9,9 +9,7 @@
 //! an effect, and the master sends the paused flag only after the driver has called [`Cluster::clients_paused`] with
 //! the offset at that moment.
 //!
-//! A replica may win and fail before anybody has heard of that. When it returns, its epoch would replace the master and
-//! undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes. No clock ends
-//! the pause, because a master that has stalled or is cut off may not have heard of a winner.
+//! No clock ends the pause, because the replica may have won unheard (`unheard_win`).
 
 use base::NodeId;
 use base::probe::{self, Mark};
@@ -50,7 +48,7 @@ pub(crate) enum Cause {
 #[derive(Debug, Default)]
 pub(crate) struct ManualFailover {
     /// When it times out; 0 when no manual failover is in progress.
-    end: u64,
+    pub(crate) end: u64,
     /// On the master: the replica that takes over.
     pub(crate) replica: Option<NodeIndex>,
     /// On the master: whether clients are paused.
@@ -58,9 +56,9 @@ pub(crate) struct ManualFailover {
     /// On the master: whether the only request was one for the balance.
     is_optional: bool,
     /// On the master: its pings to the voters since the timeout.
-    inquiry: Inquiry,
+    pub(crate) inquiry: Inquiry,
     /// On the master: until when it may be reading packets that have waited during a stall.
-    reads_old_until: u64,
+    pub(crate) reads_old_until: u64,
     /// On the master: whether it has interrupted the pause, because it refuses all writes in a minority.
     is_cut_off: bool,
     /// On the replica: the master's offset at which its clients were paused.
@@ -332,37 +330,6 @@ impl Cluster {
         self.manual.is_optional
             && now + self.config.manual_failover_timeout / 2 > self.manual.end
             && self.manual.replica.is_some_and(|replica| is_gone(&self.nodes[replica]))
-    }
-
-    /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
-    fn outbid_silent_replica(&mut self, now: u64) -> bool {
-        let ManualFailover { end, replica: Some(replica), paused: true, inquiry, .. } = self.manual else {
-            return true;
-        };
-        let has_given_up = self.nodes[replica].data_received > end.max(self.manual.reads_old_until);
-        // With an in-sync set, this master confirms nothing while the votes are open.
-        if has_given_up || self.has_in_sync_set() {
-            return true;
-        }
-        probe::mark(Mark::PauseOutlastsTimeout);
-        if matches!(self.state(), State::Fail(DownReason::Minority | DownReason::Rejoining)) {
-            // It may not take an epoch now, and the answers so far will be outdated when it may.
-            self.manual.inquiry = Inquiry::default();
-            return false;
-        }
-        let has_answered = |node: &Node| node.is_myself() || node.sibling || inquiry.is_answered_by(node);
-        if let Some(inquiry) = self.inquire(inquiry, has_answered, now) {
-            self.manual.inquiry = inquiry;
-            return false;
-        }
-        if self.accepted_roster().is_some_and(|roster| self.config.is_group && roster == self.roster()) {
-            self.decree(self.roster().clone(), now);
-        } else if !self.config.is_group && !self.may_be_replaced() && self.bump_epoch() {
-            // After a restart without that epoch, the winner would replace it.
-            self.effects.push_back(Effect::HoldRepliesUntilSaved);
-            self.broadcast_pong(now);
-        }
-        true
     }
 
     pub(crate) fn reset_manual_failover(&mut self) {

@@ -1,9 +1,14 @@
-//! The winner of a manual failover may be silent for a while, because of a stall or its disk. Its predecessor then
-//! outbids it (`manual_failover`), and the writes that the winner has accepted are lost.
+//! A replica may win a manual failover, and fall silent before anybody has heard of that. When it returns, its epoch would
+//! replace the master and undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
 //!
-//! So the winner is unsure of its role (`stalls`) until its predecessor follows it or has failed. It is enough if most
+//! That would undo the writes of the winner, so it is unsure of its role (`stalls`) until its predecessor follows it or has failed. It is enough if most
 //! masters have heard of it before the timeout, because the predecessor asks them first.
 
+use base::probe::{self, Mark};
+
+use crate::effects::Effect;
+use crate::health::{DownReason, State};
+use crate::manual_failover::ManualFailover;
 use crate::node::{Node, NodeIndex};
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
@@ -19,7 +24,7 @@ pub(crate) struct Inquiry {
 }
 
 impl Inquiry {
-    pub(crate) fn is_answered_by(&self, node: &Node) -> bool {
+    fn is_answered_by(&self, node: &Node) -> bool {
         node.ping_sent == 0 && node.data_received >= self.asked
     }
 }
@@ -34,7 +39,7 @@ pub(crate) struct UnheardWin {
 
 impl Cluster {
     /// Takes the next step of `inquiry`. Returns what it has become, or `None` if it is complete.
-    pub(crate) fn inquire(
+    fn inquire(
         &mut self,
         inquiry: Inquiry,
         has_answered: impl Fn(&Node) -> bool,
@@ -50,6 +55,37 @@ impl Cluster {
             self.send_heartbeat(voter, HeartbeatKind::Ping, now);
         }
         Some(Inquiry { rounds: inquiry.rounds + 1, asked: now })
+    }
+
+    /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
+    pub(crate) fn outbid_silent_replica(&mut self, now: u64) -> bool {
+        let ManualFailover { end, replica: Some(replica), paused: true, inquiry, .. } = self.manual else {
+            return true;
+        };
+        let has_given_up = self.nodes[replica].data_received > end.max(self.manual.reads_old_until);
+        // With an in-sync set, this master confirms nothing while the votes are open.
+        if has_given_up || self.has_in_sync_set() {
+            return true;
+        }
+        probe::mark(Mark::PauseOutlastsTimeout);
+        if matches!(self.state(), State::Fail(DownReason::Minority | DownReason::Rejoining)) {
+            // It may not take an epoch now, and the answers so far will be outdated when it may.
+            self.manual.inquiry = Inquiry::default();
+            return false;
+        }
+        let has_answered = |node: &Node| node.is_myself() || node.sibling || inquiry.is_answered_by(node);
+        if let Some(inquiry) = self.inquire(inquiry, has_answered, now) {
+            self.manual.inquiry = inquiry;
+            return false;
+        }
+        if self.accepted_roster().is_some_and(|roster| self.config.is_group && roster == self.roster()) {
+            self.decree(self.roster().clone(), now);
+        } else if !self.config.is_group && !self.may_be_replaced() && self.bump_epoch() {
+            // After a restart without that epoch, the winner would replace it.
+            self.effects.push_back(Effect::HoldRepliesUntilSaved);
+            self.broadcast_pong(now);
+        }
+        true
     }
 
     /// Called after the claim of a replica whose master has paused for a failover with this `timeout`.
