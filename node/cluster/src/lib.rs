@@ -68,6 +68,7 @@ mod random;
 mod receive;
 mod restart;
 mod role;
+mod roll_call;
 mod saves;
 mod seeds;
 mod send;

@@ -304,7 +304,7 @@ impl Cluster {
 
     /// Cancels a manual failover that timed out.
     pub(crate) fn expire_manual_failover(&mut self, now: u64) {
-        if now > self.next_tick + TICK_MS {
+        if self.has_missed_tick(now) {
             self.manual.reads_old_until = now + TICK_MS;
         }
         let is_overdue = self.manual.in_progress() && (now > self.manual.end || self.is_abandoned(now));

@@ -8,13 +8,19 @@ use base::probe::{self, Mark};
 
 use crate::health::{DownReason, State};
 use crate::state::Cluster;
+use crate::tick::TICK_MS;
 
 /// How long a master waits after a stall to hear whether it has been replaced, ms.
 const NEWS_MS: u64 = 1000;
-/// A node whose tick is later than this has stalled, and is not just busy, ms.
+/// How much of a delay counts as time awake, ms. With less, slow commands would prolong each wait too much.
 const BUSY_MS: u64 = 200;
 
 impl Cluster {
+    /// Whether packets may have been waiting to be read for a whole tick.
+    pub(crate) fn has_missed_tick(&self, now: u64) -> bool {
+        now > self.next_tick + TICK_MS
+    }
+
     /// A clock that stands still during a stall. Waits for packets use it, because a stalled node reads none.
     pub(crate) fn time_awake(&self, now: u64) -> u64 {
         self.clock_awake + now.min(self.next_tick + BUSY_MS).saturating_sub(self.clock)

@@ -9,24 +9,19 @@ use base::probe::{self, Mark};
 use crate::effects::Effect;
 use crate::health::{DownReason, State};
 use crate::manual_failover::ManualFailover;
-use crate::node::{Node, NodeIndex};
+use crate::node::NodeIndex;
+use crate::roll_call::RollCall;
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
 
 /// How often the voters must answer. The first answer may be old, and an UPDATE about a winner follows it.
 const ROUNDS: u8 = 2;
 
-/// Rounds of pings to the voters, after which most of them have exchanged their news with this node.
+/// The roll calls so far, and the last of them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Inquiry {
     rounds: u8,
-    asked: u64,
-}
-
-impl Inquiry {
-    fn is_answered_by(&self, node: &Node) -> bool {
-        node.ping_sent == 0 && node.data_received >= self.asked
-    }
+    call: RollCall,
 }
 
 /// A win that the predecessor may not have heard of.
@@ -39,22 +34,12 @@ pub(crate) struct UnheardWin {
 
 impl Cluster {
     /// Takes the next step of `inquiry`. Returns what it has become, or `None` if it is complete.
-    fn inquire(
-        &mut self,
-        inquiry: Inquiry,
-        has_answered: impl Fn(&Node) -> bool,
-        now: u64,
-    ) -> Option<Inquiry> {
-        if inquiry.rounds > 0 && !self.most_masters(has_answered) {
+    fn inquire(&mut self, inquiry: Inquiry, counts_own: bool, now: u64) -> Option<Inquiry> {
+        if inquiry.rounds > 0 && !self.most_have_answered(inquiry.call) {
             return Some(inquiry);
         }
-        if inquiry.rounds == ROUNDS {
-            return None;
-        }
-        for voter in self.nodes.select(|node| node.is_voter() && !node.is_myself()) {
-            self.send_heartbeat(voter, HeartbeatKind::Ping, now);
-        }
-        Some(Inquiry { rounds: inquiry.rounds + 1, asked: now })
+        (inquiry.rounds < ROUNDS)
+            .then(|| Inquiry { rounds: inquiry.rounds + 1, call: self.call_voters(counts_own, now) })
     }
 
     /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
@@ -73,8 +58,7 @@ impl Cluster {
             self.manual.inquiry = Inquiry::default();
             return false;
         }
-        let has_answered = |node: &Node| node.is_myself() || node.sibling || inquiry.is_answered_by(node);
-        if let Some(inquiry) = self.inquire(inquiry, has_answered, now) {
+        if let Some(inquiry) = self.inquire(inquiry, true, now) {
             self.manual.inquiry = inquiry;
             return false;
         }
@@ -94,7 +78,8 @@ impl Cluster {
         let is_at_risk = !self.config.synchronous;
         let Some(predecessor) = self.unaware_predecessor().filter(|_| is_at_risk) else { return };
         self.unheard_win = Some(UnheardWin { timeout, inquiry: Inquiry::default() });
-        self.health.is_unsure_of_role = true;
+        // The winner of a group does not lead yet, so it has no replies to hold.
+        self.health.is_unsure_of_role |= !self.config.is_group;
         // Redis 7.0 does not announce that it has become a replica.
         self.send_heartbeat(predecessor, HeartbeatKind::Ping, now);
     }
@@ -105,10 +90,7 @@ impl Cluster {
             self.unheard_win = None;
         } else if let Some(win) = self.unheard_win.filter(|win| now <= win.timeout) {
             // Outside a group, the predecessor counts itself for this shard.
-            let is_group = self.config.is_group;
-            let has_answered =
-                |node: &Node| if node.is_myself() { is_group } else { win.inquiry.is_answered_by(node) };
-            let inquiry = self.inquire(win.inquiry, has_answered, now);
+            let inquiry = self.inquire(win.inquiry, self.config.is_group, now);
             self.unheard_win = inquiry.map(|inquiry| UnheardWin { inquiry, ..win });
         }
     }
