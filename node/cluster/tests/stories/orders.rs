@@ -1,6 +1,6 @@
 //! Failovers on order: of operators, several at a time, and of a master that is about to end.
 
-use cluster::{Config, Effect, FailoverMode, ProcessId};
+use cluster::{Cluster, Config, Contribution, Effect, FailoverMode, ProcessId, Random};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -115,6 +115,9 @@ fn assert_winner_is_outbid(mut net: Net, case: &str) {
 fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
     let mut net = unheard_win();
     until(&mut net, "the pause ends", 6000, takes_writes);
+    let place = |wanted: Effect| net.seen.iter().position(|seen| *seen == (0, wanted.clone()));
+    let (held, resumed) = (place(Effect::HoldRepliesUntilSaved), place(Effect::ResumeClients));
+    assert!(held.is_some() && held < resumed, "a restart could lose the epoch, and keep the writes");
     assert_winner_is_outbid(net, "no further fault");
 }
 
@@ -186,6 +189,39 @@ fn a_winner_that_has_no_answer_in_time_waits_for_its_master_to_fail() {
     assert_eq!(net.nodes[3].settle_role(), None);
     net.advance(20_000);
     assert_eq!(net.nodes[3].settle_role(), Some(true));
+}
+
+/// A group of three members, whose master is node 0.
+fn group() -> Net {
+    let (now, config) = (Net::new(0).now, |i| Config { is_group: true, node_timeout: 15_000, ..config(i) });
+    let member = |i: usize| Cluster::new(config(i), Random::from_number(i as u64 + 1), now);
+    let mut net = Net::of((0..3).map(member).collect(), now);
+    for (i, node) in net.nodes.iter_mut().enumerate() {
+        node.set_contribution(if i == 0 { Contribution::Data } else { Contribution::Nothing });
+    }
+    (1..3).for_each(|i| net.ok(i, "meet 127.0.0.1 7000"));
+    for _ in 0..100 {
+        (0..3).for_each(|i| net.with(i, |node, now| node.form_group(3, None, now)));
+        net.advance(100);
+    }
+    assert!(masters(&net) == [0] && net.nodes.iter().all(Cluster::is_ok));
+    net
+}
+
+#[test]
+fn the_winner_in_a_group_may_be_outbid_until_a_majority_has_heard_of_it() {
+    let mut net = group();
+    net.offsets.insert(0, 100);
+    order(&mut net, &[1], FailoverMode::Graceful);
+    net.silent.insert(0);
+    net.offsets.insert(1, 100);
+    until(&mut net, "the win", 1000, |net| net.nodes[1].myself().is_master());
+    net.silent.insert(1);
+    net.advance(1000);
+    assert!(net.nodes[1].may_be_outbid());
+    net.silent.remove(&1);
+    net.reset_links(1);
+    until(&mut net, "the answers of node 2", 1000, |net| !net.nodes[1].may_be_outbid());
 }
 
 #[test]
