@@ -64,7 +64,8 @@ impl Cluster {
     }
 
     /// Called when the driver has dropped packets of this node. A ping is not repeated by itself while its link lasts.
-    pub fn repeat_heartbeats(&mut self, now: u64) {
+    pub fn resume_after_loss(&mut self, now: u64) {
+        self.close_links_with_proofs();
         self.broadcast_pong(now);
         for node in self.nodes.select(|node| node.ping_sent != 0 && !node.in_handshake()) {
             self.send_heartbeat(node, HeartbeatKind::Ping, now);

@@ -262,9 +262,13 @@ impl Guard {
         self.exchange.as_ref().is_some_and(|exchange| exchange.is_proven)
     }
 
+    pub(super) fn has_exchange(&self) -> bool {
+        self.exchange.is_some()
+    }
+
     /// Whether the link began with a challenge, and no packet has counted yet.
     pub(super) fn is_negotiating(&self) -> bool {
-        self.exchange.is_some() && !self.has_passed
+        self.has_exchange() && !self.has_passed
     }
 }
 

@@ -296,6 +296,13 @@ impl Cluster {
         }
     }
 
+    /// Proofs are numbered, so the peer would take the first one after a lost packet for a wrong one.
+    pub(crate) fn close_links_with_proofs(&mut self) {
+        self.established_links(|link| link.guard.has_exchange())
+            .into_iter()
+            .for_each(|id| self.close_link(id));
+    }
+
     /// Closes a link at the request of its guard.
     pub(crate) fn refuse_link(&mut self, id: LinkId, refusal: Refusal, now: u64) {
         if let Refusal::Malformed(error) = refusal {

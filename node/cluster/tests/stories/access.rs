@@ -197,3 +197,21 @@ fn a_replica_does_not_copy_the_empty_closed_server_at_its_masters_address() {
     net.advance(2 * config(0).node_timeout);
     assert!(!net.nodes[1].trusts_master_address(u64::MAX));
 }
+
+/// Its driver drops packets while it cannot write `nodes.conf`.
+#[test]
+fn packets_that_a_node_has_dropped_do_not_make_its_next_proof_wrong() {
+    let mut net = Net::cluster(3, 0);
+    (0..3).for_each(|i| set(&mut net, i, secrets("word", "")));
+    net.advance(5000);
+    net.seen.clear();
+    let refused = |net: &Net| Vec::from_iter(net.nodes.iter().map(Cluster::refused_links));
+    let before = refused(&net);
+    net.mute.insert(0);
+    net.advance(1000);
+    net.mute.clear();
+    net.with(0, |node, now| node.resume_after_loss(now));
+    net.advance(5000);
+    assert_eq!(refused(&net), before);
+    assert!((0..3).all(|i| !net.logged(i, "Cluster state changed: fail")));
+}

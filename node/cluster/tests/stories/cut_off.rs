@@ -87,7 +87,7 @@ fn a_master_whose_pings_were_dropped_repeats_them_and_serves_on() {
     net.silent.insert(3);
     net.advance(3000);
     net.mute.clear();
-    net.with(0, |node, now| node.repeat_heartbeats(now));
+    net.with(0, |node, now| node.resume_after_loss(now));
     net.advance(30_000);
     assert!(!net.logged(0, "Cluster state changed: fail"));
 }

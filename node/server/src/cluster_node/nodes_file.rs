@@ -157,7 +157,7 @@ fn saved_nodes_conf(core: &mut Core) {
     if had_failed {
         warning!("The cluster configuration file can be written again.");
         core.update_cluster_facts();
-        core.cluster.repeat_heartbeats(core.env.bus_now());
+        core.cluster.resume_after_loss(core.env.bus_now());
         core.cluster_changed();
     }
 }

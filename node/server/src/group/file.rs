@@ -124,6 +124,11 @@ fn end(core: &mut Core, outcome: io::Result<()>) {
         cluster_node::send_packet(core, link, bytes);
     }
     begin(core, write);
+    if has_failed_before {
+        warning!("group.conf can be written again.");
+        let now = core.env.bus_now();
+        member(core).cluster.resume_after_loss(now);
+    }
 }
 
 pub(super) fn send_when_saved(core: &mut Core, link: LinkId, bytes: Bytes) {

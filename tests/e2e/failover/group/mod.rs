@@ -330,6 +330,28 @@ fn a_master_is_elected_again_before_it_goes_on_without_a_candidate_that_may_have
 }
 
 #[test]
+fn a_member_that_could_not_write_its_file_sends_no_wrong_proof() {
+    let members = trio("--cluster-secret secret --synchronous-replication no");
+    let [master, replica, _] = &members;
+    // Nothing can replace a folder that has files in it.
+    let file = replica.state_file();
+    wait_until("a folder has its name", || {
+        _ = fs::remove_file(&file);
+        fs::create_dir_all(file.join("obstacle")).is_ok()
+    });
+    replica.order("CONFIG SET timeout 1000", "+OK");
+    replica.await_log("Could not write group.conf");
+    replica.order("GROUP FAILOVER", "+OK");
+    fs::remove_dir_all(&file).unwrap();
+    replica.await_log("group.conf can be written again");
+    wait_until("it has taken over", || {
+        login(replica.process.port).line("GROUP FAILOVER");
+        login(master.process.port).info_in("group", "group_role") == "replica"
+    });
+    assert!(members.iter().all(|member| !member.process.log().contains("wrong proof")));
+}
+
+#[test]
 fn a_master_can_remove_all_others_at_once() {
     let [master, replica, witness] = trio("");
     master.order(&format!("GROUP REMOVE {};GROUP REMOVE {}", replica.id(), witness.id()), "+OK");
