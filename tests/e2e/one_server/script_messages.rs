@@ -27,6 +27,7 @@ fn a_script_that_publishes_takes_the_lock_only_to_count_the_receivers_of_a_built
     let returning = |call: &str| {
         counting("KEYS[1]").replace("redis.call(ARGV[1], 'news'", &format!("return redis.call({call}"))
     };
+    let tagged = |call: &str| returning(call).replace("'INCR', KEYS[1]", "'INCR', KEYS[1]:sub(1) .. 'built'");
     for (script, keys, locks, reply) in [
         (counting("KEYS[1]"), "1 a", 0, "null"),
         (counting("KEYS[2]"), "2 b d", 0, "null"),
@@ -35,6 +36,11 @@ fn a_script_that_publishes_takes_the_lock_only_to_count_the_receivers_of_a_built
         (returning("'PUBLISH', KEYS[2]"), "2 e news", 0, ":2"),
         (returning("'PUBLISH', ARGV[2]"), "1 {f}", 0, ":2"),
         (returning("ARGV[1], string.lower('news')"), "1 {g}", 1, ":2"),
+        (returning("'PUBLISH', ARGV[2]").replace("'INCR', KEYS[1]", "'INCR', 'named'"), "1 h", 0, ":2"),
+        (tagged("'PUBLISH', 'news'"), "1 {i}", 0, ":2"),
+        (tagged("ARGV[1], ARGV[2] .. ''"), "1 {j}", 0, ":2"),
+        (tagged("'PUBLISH', string.lower('news')"), "1 {k}", 1, ":2"),
+        (tagged("string.lower('PUBLISH'), 'news'"), "1 {l}", 1, ":2"),
     ] {
         let (sha, before) = (client.call(&["SCRIPT", "LOAD", &script]).text(), lock_count(client));
         expect(client, &format!("EVALSHA {sha} {keys} publish news"), reply);
@@ -79,6 +85,30 @@ fn all_subscribers_get_the_messages_of_scripts_in_the_order_of_their_writes() {
         *count += 1;
         assert_eq!(pair, [format!("*[message, news, {key} {count}]"), "*[message, news, .]".to_owned()]);
     }
+}
+
+/// An application that stores what nobody has received would lose such a message.
+#[test]
+fn a_subscriber_that_a_tagged_script_has_counted_gets_the_message_before_it_leaves() {
+    let server = Server::start(4, &TAGGED);
+    let (mut publisher, mut subscriber) = (server.client_on(1), server.client_on(2));
+    let script = "local n = redis.call('PUBLISH', 'news', ARGV[1]) \
+                  for i = 1, 300 do redis.call('INCR', KEYS[1]:sub(1) .. i) end return n";
+    let (sha, locks) = (publisher.call(&["SCRIPT", "LOAD", script]).text(), lock_count(&mut publisher));
+    for round in 0..300 {
+        expect(&mut subscriber, "SUBSCRIBE news", "*[subscribe");
+        send(&mut publisher, &format!("EVALSHA {sha} 1 {{b}} {round}"));
+        let mut received = 0;
+        // The pings let it leave at various points of the script.
+        for line in std::iter::repeat_n("PING", round % 4).chain(["UNSUBSCRIBE news"]) {
+            send(&mut subscriber, line);
+            while next(&mut subscriber).contains("message") {
+                received += 1;
+            }
+        }
+        assert_eq!(next(&mut publisher), format!(":{received}"), "round {round}");
+    }
+    assert_eq!(lock_count(&mut publisher), locks);
 }
 
 #[test]

@@ -155,13 +155,14 @@ pub(super) fn path_of(
                     return Path::AnyCore;
                 }
                 ScriptKeys::Confined if args[2] == b"1" => true,
-                ScriptKeys::Tagged if is_undisturbed(core, slot) => false,
+                ScriptKeys::Tagged { counts: true } => return Path::AnyCore,
+                ScriptKeys::Tagged { .. } if is_undisturbed(core, slot) => false,
                 // MIGRATE may have left its keys on two cores.
                 _ if core.env.process().any_core(CoreState::HoldsWrites) => return Path::AnyCore,
                 ScriptKeys::Confined => true,
                 // As a message, it would make the next request wait.
                 ScriptKeys::Declared if client.is_pipelining() => return Path::AnyCore,
-                ScriptKeys::Declared | ScriptKeys::Tagged => false,
+                ScriptKeys::Declared | ScriptKeys::Tagged { .. } => false,
                 ScriptKeys::Counting | ScriptKeys::Named | ScriptKeys::Unknown => return Path::AnyCore,
             }
         }

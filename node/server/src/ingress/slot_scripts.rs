@@ -63,8 +63,9 @@ pub(super) fn begin_script(
         return Ok(());
     }
     core.mesh.gates().reserve(Some(slot));
-    let has_one_slot = matches!(keys, ScriptKeys::Confined | ScriptKeys::Declared | ScriptKeys::Tagged);
-    if has_one_slot && !is_split && !may_be_stopped(core, keys == ScriptKeys::Tagged) {
+    let is_tagged = keys == ScriptKeys::Tagged { counts: false };
+    let has_one_slot = is_tagged || matches!(keys, ScriptKeys::Confined | ScriptKeys::Declared);
+    if has_one_slot && !is_split && !may_be_stopped(core, is_tagged) {
         core.run_queued_pieces();
         core.scripting.set_reserved(Slots::from([slot]));
         return Ok(());

@@ -16,7 +16,7 @@ use scripting::Flags;
 use crate::scripts::Scripting;
 use crate::scripts::prepare::{Code, has_sha, is_function};
 use crate::scripts::reach::common_tag;
-use crate::scripts::summary::{Name, Source, Summary};
+use crate::scripts::summary::{Name, Receivers, Source, Summary};
 
 /// What is known of the keys of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,11 +25,13 @@ pub enum ScriptKeys {
     Confined,
     /// It uses only those that it declares.
     Declared,
-    /// It would be confined, but it uses the reply of PUBLISH. So it holds the subscribers of
-    /// [`KnownCall::counted_channels`] too, as a transaction does.
+    /// It would be confined, but it has [`KnownCall::counted_channels`].
     Counting,
-    /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too.
-    Tagged,
+    /// Those that it declares share a hash tag, and `ingress-parallel-scripts` expects the others to have it too. It `counts`
+    /// if it has such channels.
+    Tagged {
+        counts: bool,
+    },
     /// It also uses keys that it does not declare, but that its text and its arguments name; see [`KnownCall::named_keys`].
     /// Those of another database count as such keys.
     Named,
@@ -48,16 +50,15 @@ impl KnownCall<'_> {
         Summary::of(self.code.text()).named_keys(self.tables)
     }
 
-    /// The known channels whose receivers it may count.
+    /// The known channels whose receivers it may count. It holds the cores of their subscribers, as a transaction does.
     pub fn counted_channels(&self) -> impl Iterator<Item = Name<'_>> {
         let channels = Summary::of(self.code.text()).counted_channels(self.tables[1]);
         channels.filter_map(|channel| channel.names(self.tables)).flatten()
     }
 
-    /// Whether it neither counts the receivers of a message nor looks for keys by a pattern.
+    /// Whether it looks for no keys by a pattern.
     pub fn needs_only_keys(&self) -> bool {
-        let summary = Summary::of(self.code.text());
-        summary.patterns.is_empty() && summary.counted_channels(self.tables[1]).next().is_none()
+        Summary::of(self.code.text()).patterns.is_empty()
     }
 }
 
@@ -130,25 +131,25 @@ impl Scripting {
                 .keys
                 .iter()
                 .any(|(source, _)| matches!(source, Source::Element(_) | Source::Joined(_)));
+        let counts = summary.receivers(argv) == Receivers::Held;
+        // A client that subscribes on another core meanwhile is not counted, so that time must be short.
+        let may_count = !counts || summary.ends_soon;
         match () {
             // One without keys that runs for long keeps all cores busy, as it does a standalone server.
             _ if !summary.stays_with_keys || !gets_keys && !summary.ends_soon => ScriptKeys::Unknown,
             _ if summary.is_confined() => ScriptKeys::Confined,
-            _ if summary.counted_channels(argv).next().is_some() => {
-                let names_all =
-                    summary.counted_channels(argv).all(|channel| channel.names([keys, argv]).is_some());
-                // A client that subscribes on another core meanwhile is not counted, so that time must be short.
-                if summary.ends_soon && names_all && declares_all() {
+            _ if counts && !summary.names_counted_channels([keys, argv]) => ScriptKeys::Unknown,
+            _ if may_count && declares_all() => {
+                if counts {
                     ScriptKeys::Counting
                 } else {
-                    ScriptKeys::Unknown
+                    ScriptKeys::Declared
                 }
             }
-            _ if declares_all() => ScriptKeys::Declared,
             _ if expects_tag && !self.strays.contains(code.name()) && has_one_tag(summary, keys, argv) => {
-                ScriptKeys::Tagged
+                ScriptKeys::Tagged { counts }
             }
-            _ if has_only(&|_| true) => ScriptKeys::Named,
+            _ if may_count && has_only(&|_| true) => ScriptKeys::Named,
             _ => ScriptKeys::Unknown,
         }
     }
@@ -300,7 +301,13 @@ mod tests {
             ("redis.call('incr', ARGV[1] .. KEYS[1])", "b", ScriptKeys::Unknown),
             ("redis.call('incr', KEYS[1] .. ARGV[2])", "b", ScriptKeys::Declared),
             ("redis.call('incr', KEYS[1] .. ARGV[1])", &"b".repeat(4096), ScriptKeys::Unknown),
-            ("return redis.call('publish', 'news', redis.call('get', 'b'))", "", ScriptKeys::Unknown),
+            ("return redis.call('publish', 'news', redis.call('get', 'b'))", "", ScriptKeys::Named),
+            ("return redis.call('publish', ARGV[1] .. ':news', 'text')", "", ScriptKeys::Counting),
+            (
+                "while redis.call('publish', 'news', redis.call('get', 'b')) == 0 do end",
+                "",
+                ScriptKeys::Unknown,
+            ),
             ("while redis.call('publish', KEYS[1], 'text') == 0 do end", "", ScriptKeys::Unknown),
             ("redis.call('spublish', KEYS[1], 'text')", "", ScriptKeys::Unknown),
             ("redis.call('incr', ARGV[1]) redis.call('incr', 'a')", "a", ScriptKeys::Declared),

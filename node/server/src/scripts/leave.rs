@@ -20,6 +20,7 @@ use crate::core::Core;
 use crate::core::message::Message;
 use crate::route::{self, KeySlots};
 use crate::scripts::set_siblings_busy;
+use crate::scripts::summary::Receivers;
 use crate::telemetry::Way;
 
 /// The most scripts that a core remembers to have left their slots.
@@ -70,7 +71,9 @@ fn stays(core: &Core, command: CommandRef, args: &Args<'_>) -> bool {
     let is_reserved = |slot| core.scripting.reserved.binary_search(&slot).is_ok();
     match command.run {
         _ if command.cross_core == CrossCore::Local => true,
-        Run::Server(ServerCommand::Publish) => core.scripting.ignores_receivers(),
+        Run::Server(ServerCommand::Publish) => {
+            core.scripting.running().is_some_and(|running| running.receivers != Receivers::Unforeseen)
+        }
         Run::Data(_) if !command.has_patterns(args) => match route::keys_of(&command, args) {
             KeySlots::In(slot) => is_reserved(slot),
             KeySlots::Across => {

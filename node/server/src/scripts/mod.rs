@@ -243,7 +243,7 @@ impl Scripting {
 
     /// Whether a script is running that never looks at the reply of PUBLISH.
     pub fn ignores_receivers(&self) -> bool {
-        self.running().is_some_and(|running| running.ignores_receivers)
+        self.running().is_some_and(|running| running.receivers == summary::Receivers::Ignored)
     }
 
     /// The current script, to update what it has done.

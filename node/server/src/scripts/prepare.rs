@@ -117,8 +117,9 @@ pub fn run_script(
     running.is_confined = is_on_slot && core.scripting.reserved.is_empty() || core.coordinator.is_brief();
     running.is_cross_core = core.coordinator.is_open();
     let (keys, rest) = args[3..].split_at(keys);
-    running.ignores_receivers =
-        caller.context.origin == Origin::Ingress && !Summary::of(code.text()).counts_receivers(rest);
+    if caller.context.origin == Origin::Ingress {
+        running.receivers = Summary::of(code.text()).receivers(rest);
+    }
     if meets_open_slots {
         running.routed_keys = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
     }

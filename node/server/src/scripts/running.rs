@@ -17,6 +17,7 @@ use store::DbIndex;
 use crate::client::exec_context::ExecContext;
 use crate::client::transaction::Queued;
 use crate::route::RouteFlags;
+use crate::scripts::summary::Receivers;
 
 /// The current script.
 pub struct RunningScript {
@@ -36,8 +37,7 @@ pub struct RunningScript {
     pub(super) is_confined: bool,
     /// Other requests have run in its middle; see `scripts::leave`.
     pub(super) is_interrupted: bool,
-    /// It never looks at the reply of PUBLISH.
-    pub(super) ignores_receivers: bool,
+    pub(super) receivers: Receivers,
     /// It may not write.
     pub(super) is_read_only: bool,
     /// It may write while memory exceeds `maxmemory`.
@@ -78,7 +78,7 @@ impl RunningScript {
             is_cross_core: false,
             is_confined: false,
             is_interrupted: false,
-            ignores_receivers: false,
+            receivers: Receivers::Unforeseen,
             is_read_only: is_read_only || has(Flags::NO_WRITES),
             allows_oom: has(Flags::ALLOW_OOM),
             allows_cross_slot: flags.is_none() || has(Flags::ALLOW_CROSS_SLOT),

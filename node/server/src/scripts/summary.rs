@@ -50,12 +50,16 @@ impl Source {
             Argument::Joined(index) => match joined.get(*index).map(Vec::as_slice) {
                 // Job queues pass a prefix in ARGV. Their other scripts are serialized anyway, and a mix of both ways costs more.
                 None | Some([Argument::Element(_), ..]) => Source::Unknown,
-                Some(parts) => Source::Joined(parts.iter().map(|part| Source::of(part, &[])).collect()),
+                Some(parts) => Source::join(parts),
             },
             Argument::Integer(_) | Argument::Pairs | Argument::Unknown | Argument::Unknowns => {
                 Source::Unknown
             }
         }
+    }
+
+    fn join(parts: &[Argument<'_>]) -> Source {
+        Source::Joined(parts.iter().map(|part| Source::of(part, &[])).collect())
     }
 
     /// The names that it can stand for in a call with these KEYS and ARGV, if they are known.
@@ -108,6 +112,17 @@ impl Usage {
     pub const SWAP: Usage = Usage { crosses_databases: true, ..Usage::UNKNOWN };
 }
 
+/// What a call does about the reply of PUBLISH, for which the cores of the subscribers must be held.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Receivers {
+    /// It never looks at it.
+    Ignored,
+    /// It may use it, and so holds these cores from its start.
+    Held,
+    /// It would have to take them when it publishes.
+    Unforeseen,
+}
+
 /// What holds for every call of a script.
 #[derive(Default)]
 pub(super) struct Summary {
@@ -144,9 +159,7 @@ impl Summary {
     fn new(outline: &Outline<'_>, joined: &[Vec<Argument<'_>>]) -> Summary {
         let mut summary =
             Summary { ends_soon: outline.ends_soon, stays_with_keys: true, ..Summary::default() };
-        for (at, call) in outline.calls.iter().enumerate() {
-            summary.add(call, outline.discarded.binary_search(&at).is_ok(), joined);
-        }
+        (0..outline.calls.len()).for_each(|at| summary.add(outline, at, joined));
         summary.declares_keys = summary.patterns.is_empty()
             && summary.keys.iter().all(|(source, _)| matches!(source, Source::Declared(_)));
         summary
@@ -170,12 +183,23 @@ impl Summary {
         counted.map(|(channel, _)| channel)
     }
 
-    /// Whether a call with this ARGV may use the reply of PUBLISH, for which the cores of the subscribers must be held.
-    pub(super) fn counts_receivers(&self, argv: &[&[u8]]) -> bool {
-        self.uses_unknown_reply || self.counted_channels(argv).next().is_some()
+    /// Whether a call with these KEYS and ARGV counts the receivers of no channel whose name is unknown.
+    pub(super) fn names_counted_channels(&self, tables: [&[&[u8]]; 2]) -> bool {
+        !self.uses_unknown_reply
+            && self.counted_channels(tables[1]).all(|channel| channel.names(tables).is_some())
     }
 
-    fn add(&mut self, call: &[Argument<'_>], is_discarded: bool, joined: &[Vec<Argument<'_>>]) {
+    pub(super) fn receivers(&self, argv: &[&[u8]]) -> Receivers {
+        match self.counted_channels(argv).next() {
+            Some(_) => Receivers::Held,
+            None if self.uses_unknown_reply => Receivers::Unforeseen,
+            None => Receivers::Ignored,
+        }
+    }
+
+    /// Adds the call with number `at`. Only the names in `joined` count for its keys.
+    fn add(&mut self, outline: &Outline<'_>, at: usize, joined: &[Vec<Argument<'_>>]) {
+        let (call, is_discarded) = (&outline.calls[at][..], outline.discarded.binary_search(&at).is_ok());
         let room =
             Cell::new(NAMES_MAX.saturating_sub(self.keys.len() + self.patterns.len() + self.counted.len()));
         let source_of = |argument: &Argument<'_>| match argument {
@@ -184,8 +208,13 @@ impl Summary {
             _ => Source::of(argument, joined),
         };
         self.publishes |= !matches!(call.first(), Some(Argument::Literal(name)) if !is_publish(name));
-        let counted =
-            |command| (!is_discarded).then(|| (call.get(1).map_or(Source::Unknown, source_of), command));
+        let channel = || match call.get(1) {
+            Some(Argument::Joined(index)) if room.get() > 0 => {
+                outline.joined.get(*index).map_or(Source::Unknown, |parts| Source::join(parts))
+            }
+            other => other.map_or(Source::Unknown, source_of),
+        };
+        let counted = |command| (!is_discarded).then(|| (channel(), command));
         let name = match call.first() {
             Some(Argument::Literal(name)) if is_publish(name) => return self.counted.extend(counted(None)),
             Some(Argument::Literal(name)) => name,

@@ -281,10 +281,15 @@ async fn publish(
                 6 => format!("EVAL {} 2 {a} {b} {channel} {message}", script("KEYS[2]")),
                 7 => format!("EVAL {} 1 {{{a}}} {channel} {message}", script("KEYS[1]:sub(2,-2)")),
                 8 => {
-                    let counting = script("KEYS[1]")
+                    let (key, name) = match dice.below(3) {
+                        0 => ("KEYS[1]", a.clone()),
+                        1 => ("ARGV[3]", a.clone()),
+                        _ => ("KEYS[1]:sub(2,-2)", format!("{{{a}}}")),
+                    };
+                    let counting = script(key)
                         .replace("redis.call('PUB", "type(redis.call('PUB")
                         .replace("[2])", "[2]))");
-                    format!("EVAL {counting} 1 {a} {channel} {message}")
+                    format!("EVAL {counting} 1 {name} {channel} {message} {b}")
                 }
                 _ => publish,
             };

@@ -228,7 +228,9 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     }
     let script = command.is_script().then(|| core.scripting.keys_of(env.config(), command, args));
     let names_its_keys = match (script, command.run) {
-        (Some(keys @ (ScriptKeys::Named | ScriptKeys::Tagged)), _) => undeclared::is_possible(core, keys),
+        (Some(keys @ (ScriptKeys::Named | ScriptKeys::Tagged { .. })), _) => {
+            undeclared::is_possible(core, keys)
+        }
         (Some(keys), _) => keys != ScriptKeys::Unknown,
         (None, Run::Data(_)) => !command.is_on_all_keys() && !command.has_patterns(args),
         _ => {
@@ -242,12 +244,11 @@ pub fn cores_of_command(core: &Core, command: CommandRef, args: &Args<'_>) -> Co
     }
     let mut cores =
         CoreSet::from_iter(keys_of(command, args).into_iter().filter_map(owner_of).chain([env.index()]));
-    match script.and_then(|keys| Some((keys, core.scripting.known_call(command, args)?))) {
-        Some((ScriptKeys::Counting, call)) => {
-            cores.extend(call.counted_channels().flat_map(|name| core.shared.subscribers(&name)))
+    if let Some(call) = script.and_then(|_| core.scripting.known_call(command, args)) {
+        cores.extend(call.counted_channels().flat_map(|name| core.shared.subscribers(&name)));
+        if script == Some(ScriptKeys::Named) {
+            cores.extend(call.named_keys().filter_map(|key| owner_of(&key)));
         }
-        Some((ScriptKeys::Named, call)) => cores.extend(call.named_keys().filter_map(|key| owner_of(&key))),
-        _ => {}
     }
     let is_brief = matches!(script, None | Some(ScriptKeys::Confined | ScriptKeys::Counting));
     if is_brief { cores } else { cores.lasting() }

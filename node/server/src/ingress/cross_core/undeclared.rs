@@ -43,7 +43,7 @@ pub(super) fn reserve_slots(
                 slots.extend(call.named_keys().map(|key| key_slot(&key)));
             }
             has_named |= keys == ScriptKeys::Named;
-            has_tagged |= keys == ScriptKeys::Tagged;
+            has_tagged |= matches!(keys, ScriptKeys::Tagged { .. });
             needs_only_keys &= call.is_some_and(|call| call.needs_only_keys());
         }
     });
