@@ -91,18 +91,19 @@ fn all_subscribers_get_the_messages_of_scripts_in_the_order_of_their_writes() {
 #[test]
 fn a_subscriber_that_a_tagged_script_has_counted_gets_the_message_before_it_leaves() {
     let server = Server::start(4, &TAGGED);
-    let (mut publisher, mut subscriber) = (server.client_on(1), server.client_on(2));
+    let (mut publisher, mut subscribers) = (server.client_on(1), [server.client_on(2), server.core(2)]);
     let script = "local n = redis.call('PUBLISH', 'news', ARGV[1]) \
                   for i = 1, 300 do redis.call('INCR', KEYS[1]:sub(1) .. i) end return n";
     let (sha, locks) = (publisher.call(&["SCRIPT", "LOAD", script]).text(), lock_count(&mut publisher));
-    for round in 0..300 {
-        expect(&mut subscriber, "SUBSCRIBE news", "*[subscribe");
+    for round in 0..400 {
+        let subscriber = &mut subscribers[round / 200];
+        expect(subscriber, "SUBSCRIBE news", "*[subscribe");
         send(&mut publisher, &format!("EVALSHA {sha} 1 {{b}} {round}"));
         let mut received = 0;
         // The pings let it leave at various points of the script.
         for line in std::iter::repeat_n("PING", round % 4).chain(["UNSUBSCRIBE news"]) {
-            send(&mut subscriber, line);
-            while next(&mut subscriber).contains("message") {
+            send(subscriber, line);
+            while next(subscriber).contains("message") {
                 received += 1;
             }
         }

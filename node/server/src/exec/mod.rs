@@ -75,6 +75,10 @@ impl Core {
             Some((command, keys)) if client.is_ingress() && refusal.is_none() => {
                 ingress::choose_path(self, client, command, args, keys)
             }
+            // A script may have counted it as a receiver, so it must get that message before it can unsubscribe.
+            _ if client.is_subscriber() && self.mesh.gates().has_pieces() => {
+                self.order_earlier_commands(client, false).then_some(Path::Owner)
+            }
             _ => Some(Path::Owner),
         };
         let Some(path) = path else { return client.await_turn() };
