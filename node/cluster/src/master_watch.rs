@@ -9,8 +9,8 @@
 //! replica stop, the master *polls* the voters. Unless a majority answers, it is in the minority one node timeout after
 //! that replica's last ping, which is before any voter can have flagged it. The poll makes it suspect nobody.
 
+use crate::canvass::Canvass;
 use crate::node::{Node, NodeIndex};
-use crate::roll_call::RollCall;
 use crate::state::Cluster;
 use crate::tick::TICK_MS;
 use crate::wire::{HeartbeatKind, own_flag};
@@ -26,7 +26,7 @@ const MIN_POLL_MS: u64 = 250;
 #[derive(Debug, Default)]
 pub(crate) struct Poll {
     /// That of the last poll.
-    call: RollCall,
+    canvass: Canvass,
     /// When the answers are due; `None` once a majority has answered.
     deadline: Option<u64>,
     /// Whether the deadline has passed without them.
@@ -101,7 +101,7 @@ impl Cluster {
         let watches = |node: &&Node| node.is_ringmaster && !node.sibling && !node.is_unreachable();
         let replicas = self.myself().replicas.iter().map(|replica| &self.nodes[*replica]).filter(watches);
         let late_at = replicas.map(|replica| replica.data_received + self.replica_late_ms());
-        let next = late_at.filter(|at| *at > self.suspicions.poll.call.asked).min().unwrap_or(u64::MAX);
+        let next = late_at.filter(|at| *at > self.suspicions.poll.canvass.asked).min().unwrap_or(u64::MAX);
         if now >= next {
             self.poll_voters(now);
         }
@@ -115,19 +115,19 @@ impl Cluster {
         {
             return;
         }
-        let call = self.call_voters(true, now);
+        let canvass = self.canvass(true, now);
         // A silence that was longer than this does not count, because this node has stalled.
         let silence = self.replica_late_ms() + TICK_MS;
         let deadline = now + self.config.node_timeout.saturating_sub(silence).max(MIN_POLL_MS);
-        self.suspicions.poll = Poll { call, deadline: Some(deadline), has_failed: false };
+        self.suspicions.poll = Poll { canvass, deadline: Some(deadline), has_failed: false };
         self.next_tick = self.next_tick.min(now + TICK_MS);
     }
 
     /// Ends a poll that a majority has answered, and fails one whose time is over.
     fn check_poll(&mut self, now: u64) {
-        let Poll { call, deadline: Some(deadline), has_failed } = self.suspicions.poll else { return };
-        if !self.myself().is_voter() || self.most_have_answered(call) {
-            self.suspicions.poll = Poll { call, ..Poll::default() };
+        let Poll { canvass, deadline: Some(deadline), has_failed } = self.suspicions.poll else { return };
+        if !self.myself().is_voter() || self.most_have_answered(canvass) {
+            self.suspicions.poll = Poll { canvass, ..Poll::default() };
         } else if now >= deadline && !has_failed && !self.has_missed_tick(now) {
             self.log_routine_warning(
                 "No answer from a majority of the masters since a replica fell silent.".into(),

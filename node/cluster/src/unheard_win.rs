@@ -6,22 +6,22 @@
 
 use base::probe::{self, Mark};
 
+use crate::canvass::Canvass;
 use crate::effects::Effect;
 use crate::health::{DownReason, State};
 use crate::manual_failover::ManualFailover;
 use crate::node::NodeIndex;
-use crate::roll_call::RollCall;
 use crate::state::Cluster;
 use crate::wire::HeartbeatKind;
 
 /// How often the voters must answer. The first answer may be old, and an UPDATE about a winner follows it.
 const ROUNDS: u8 = 2;
 
-/// The roll calls so far, and the last of them.
+/// The canvasses so far, and the last of them.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Inquiry {
     rounds: u8,
-    call: RollCall,
+    last: Canvass,
 }
 
 /// A win that the predecessor may not have heard of.
@@ -35,11 +35,11 @@ pub(crate) struct UnheardWin {
 impl Cluster {
     /// Takes the next step of `inquiry`. Returns what it has become, or `None` if it is complete.
     fn inquire(&mut self, inquiry: Inquiry, counts_own: bool, now: u64) -> Option<Inquiry> {
-        if inquiry.rounds > 0 && !self.most_have_answered(inquiry.call) {
+        if inquiry.rounds > 0 && !self.most_have_answered(inquiry.last) {
             return Some(inquiry);
         }
         (inquiry.rounds < ROUNDS)
-            .then(|| Inquiry { rounds: inquiry.rounds + 1, call: self.call_voters(counts_own, now) })
+            .then(|| Inquiry { rounds: inquiry.rounds + 1, last: self.canvass(counts_own, now) })
     }
 
     /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
