@@ -132,6 +132,28 @@ fn nothing_is_promised_while_nodes_conf_cannot_be_written() {
     assert!(kept(&second.folder) && second.log().contains("can be written again"));
 }
 
+/// Its siblings are a majority, and do not hear it either.
+#[test]
+fn a_master_that_cannot_save_a_commitment_stops_serving_until_it_can() {
+    let masters = ringmaster(3, &["--bootstrap", "yes", "--cluster-node-timeout", "2000"]);
+    let replica = ringmaster(1, &["--cluster-replica-no-failover", "yes"]);
+    let (mut client, mut admin) = (Client::connect(masters.port), Client::connect(replica.port));
+    let order = format!("CLUSTER REPLICATE {}", client.line("CLUSTER MYID").text());
+    admin.line(&format!("CLUSTER MEET 127.0.0.1 {}", masters.port));
+    wait_until("it is a replica", || admin.line(&order).text() == "OK");
+    wait_until("its master knows that", || client.line("CLUSTER NODES").text().contains("slave"));
+    let file = masters.folder.join(masters.port.to_string()).join("nodes.conf");
+    // Nothing can replace a folder that has files in it.
+    wait_until("a folder has its name", || {
+        _ = fs::remove_file(&file);
+        fs::create_dir_all(file.join("obstacle")).is_ok()
+    });
+    Client::connect(masters.port).send(b"CLUSTER SAVECONFIG\r\n");
+    wait_until("it refuses writes", || client.line("SET b 1").to_string().contains("CLUSTERDOWN"));
+    fs::remove_dir_all(&file).unwrap();
+    wait_until("it serves again", || client.line("SET b 1").text() == "OK");
+}
+
 /// A restart with more cores: from one core, whose files are in the same place as in Redis, to two and to three.
 #[test]
 fn more_cores_join_as_empty_masters() {

@@ -135,7 +135,7 @@ impl Cluster {
         // Only answers end a minority. The late news of a promotion clears a node's flags, though it may be dead by now.
         let was_in_minority = self.health.state == State::Fail(DownReason::Minority);
         let answers = |node: &Node| node.ping_sent == 0 || now <= node.ping_sent + self.config.node_timeout;
-        let is_cut_off = !self.reaches_majority() || self.suspicions.poll.has_failed;
+        let is_cut_off = !self.reaches_majority() || self.suspicions.poll.has_failed || self.is_silenced(now);
         if is_cut_off || (was_in_minority && !self.most_masters(answers)) {
             state = State::Fail(DownReason::Minority);
             self.health.last_in_minority = Some(awake);

@@ -30,7 +30,7 @@ pub(crate) struct SiblingWatch {
 }
 
 impl Cluster {
-    fn sign_period(&self) -> u64 {
+    pub(crate) fn sign_period(&self) -> u64 {
         PERIOD_MS.min(self.config.node_timeout / 4)
     }
 

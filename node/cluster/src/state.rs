@@ -117,6 +117,8 @@ pub struct Cluster {
     pub(crate) last_vote_received: Option<(u64, u64)>,
     pub(crate) in_sync: InSync,
     pub(crate) suspicions: Suspicions,
+    /// The saves for which packets wait, each with its number and the time of its request.
+    pub(crate) awaited_saves: Vec<(u64, u64)>,
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
     pub(crate) unheard_win: Option<UnheardWin>,
@@ -213,6 +215,7 @@ impl Cluster {
             election: Election::default(),
             in_sync: InSync::default(),
             suspicions: Suspicions::default(),
+            awaited_saves: Vec::new(),
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
             unheard_win: None,

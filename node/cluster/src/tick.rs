@@ -99,7 +99,8 @@ impl Cluster {
         }
         self.continue_failover(now);
         self.health.elections_expected = false;
-        self.todo.update_state |= !self.is_ok() || self.nodes.count(Count::FailedOwners) > 0;
+        self.todo.update_state |=
+            !self.is_ok() || self.nodes.count(Count::FailedOwners) > 0 || self.is_silenced(now);
         next_ping
     }
 
@@ -155,6 +156,7 @@ impl Cluster {
         self.is_ok()
             && !self.manual.in_progress()
             && self.unheard_win.is_none()
+            && self.awaited_saves.is_empty()
             && !self.awaits_acceptance()
             && (self.slots.in_contact_since.is_none() || self.myself().is_replica())
             && self.siblings.heard.is_empty()

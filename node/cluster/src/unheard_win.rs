@@ -7,7 +7,6 @@
 use base::probe::{self, Mark};
 
 use crate::canvass::Canvass;
-use crate::effects::Effect;
 use crate::health::{DownReason, State};
 use crate::manual_failover::ManualFailover;
 use crate::node::NodeIndex;
@@ -22,6 +21,8 @@ const ROUNDS: u8 = 2;
 pub(crate) struct Inquiry {
     rounds: u8,
     last: Canvass,
+    /// On the master: whether they have led to a newer epoch.
+    has_outbid: bool,
 }
 
 /// A win that the predecessor may not have heard of.
@@ -38,8 +39,11 @@ impl Cluster {
         if inquiry.rounds > 0 && !self.most_have_answered(inquiry.last) {
             return Some(inquiry);
         }
-        (inquiry.rounds < ROUNDS)
-            .then(|| Inquiry { rounds: inquiry.rounds + 1, last: self.canvass(counts_own, now) })
+        (inquiry.rounds < ROUNDS).then(|| Inquiry {
+            rounds: inquiry.rounds + 1,
+            last: self.canvass(counts_own, now),
+            ..inquiry
+        })
     }
 
     /// Takes the next step towards an epoch above any that the replica can have won. Returns whether the pause may end.
@@ -47,6 +51,10 @@ impl Cluster {
         let ManualFailover { end, replica: Some(replica), paused: true, inquiry, .. } = self.manual else {
             return true;
         };
+        if inquiry.has_outbid {
+            // After a restart without that epoch, the winner would replace it.
+            return self.awaited_saves.is_empty();
+        }
         let has_given_up = self.nodes[replica].data_received > end.max(self.manual.reads_old_until);
         // With an in-sync set, this master confirms nothing while the votes are open.
         if has_given_up || self.has_in_sync_set() {
@@ -65,11 +73,10 @@ impl Cluster {
         if self.accepted_roster().is_some_and(|roster| self.config.is_group && roster == self.roster()) {
             self.decree(self.roster().clone(), now);
         } else if !self.config.is_group && !self.may_be_replaced() && self.bump_epoch() {
-            // After a restart without that epoch, the winner would replace it.
-            self.effects.push_back(Effect::HoldRepliesUntilSaved);
+            self.manual.inquiry.has_outbid = true;
             self.broadcast_pong(now);
         }
-        true
+        !self.manual.inquiry.has_outbid
     }
 
     /// Called after the claim of a replica whose master has paused for a failover with this `timeout`.

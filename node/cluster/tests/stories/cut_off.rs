@@ -4,6 +4,7 @@ use cluster::{Cluster, Config, DownReason, FailoverMode, State};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
+use crate::siblings::process;
 
 const TIMEOUTS: [u64; 3] = [1000, 2000, 15_000];
 
@@ -44,6 +45,39 @@ fn a_master_that_is_cut_off_stops_before_it_is_flagged() {
 #[test]
 fn a_master_that_hears_but_is_not_heard_stops_before_it_is_flagged() {
     stops_before_it_is_flagged(|net| net.mute.extend([0]));
+}
+
+#[test]
+fn a_master_whose_save_does_not_end_stops_before_its_siblings_flag_it() {
+    for node_timeout in [2000, 3000, 15_000] {
+        for phase in (0..1500).step_by(50) {
+            let mut net = process(3, 1);
+            (0..4).for_each(|i| {
+                net.with(i, |node, now| node.set_config(Config { node_timeout, ..config(i) }, now))
+            });
+            net.ok(3, "meet 127.0.0.1 7000");
+            net.advance(3000);
+            let master = net.id(0);
+            net.ok(3, &format!("replicate {master}"));
+            net.advance(3000 + phase);
+            net.mute.insert(0);
+            net.await_save(0, true);
+            let took = until(&mut net, "it stops", node_timeout, |net| !net.nodes[0].is_ok());
+            assert!(!net.nodes[1].find_node(master).unwrap().is_failed(), "{node_timeout}, {phase}");
+            assert!(took + 2000 > node_timeout, "{node_timeout}, {phase}: {took} ms");
+        }
+    }
+}
+
+#[test]
+fn such_a_master_waits_for_news_afterwards_and_one_without_replicas_serves_on() {
+    let mut net = Net::cluster(3, 1);
+    (0..2).for_each(|i| net.await_save(i, true));
+    net.advance(1500);
+    assert!(!net.nodes[0].is_ok() && net.nodes[1].is_ok());
+    net.await_save(0, false);
+    let took = until(&mut net, "it serves", 3000, |net| net.nodes[0].is_ok());
+    assert!(took >= config(0).node_timeout - 100, "{took} ms");
 }
 
 #[test]

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Slot};
 use cluster::{
-    Client, Cluster, CommandError, Config, ConnectFailure, Effect, Keys, LinkId, Random, Replication, Reply,
-    Stored,
+    Client, Cluster, CommandError, Config, ConnectFailure, Effect, FsyncBarrier, Keys, LinkId, Random,
+    Replication, Reply, Save, Stored,
 };
 
 /// An empty keyspace.
@@ -215,6 +215,16 @@ impl Net {
         self.with(to, |node, now| node.handle_data(link, bytes, now));
     }
 
+    /// Tells a node that its packets wait for a save, or that this has ended. They still leave, unless it is `mute`.
+    pub fn await_save(&mut self, i: usize, is_awaited: bool) {
+        let mut barrier = FsyncBarrier::<()>::default();
+        barrier.save(Save::Durable);
+        if !is_awaited {
+            barrier.saved();
+        }
+        self.nodes[i].note_saves(&barrier, self.now);
+    }
+
     /// Kills a process, as with `kill -9`.
     pub fn kill(&mut self, i: usize) {
         self.dead.insert(i);
@@ -314,6 +324,7 @@ impl Net {
                     self.nodes[to].link_closed(other, self.now);
                 }
             }
+            Effect::Sibling { .. } if self.mute.contains(&i) => {}
             Effect::Sibling { to, message } => {
                 self.sibling_messages += 1;
                 let from = self.id(i);

@@ -115,10 +115,19 @@ fn assert_winner_is_outbid(mut net: Net, case: &str) {
 fn a_winner_that_nobody_has_heard_of_does_not_replace_a_master_that_has_resumed() {
     let mut net = unheard_win();
     until(&mut net, "the pause ends", 6000, takes_writes);
-    let place = |wanted: Effect| net.seen.iter().position(|seen| *seen == (0, wanted.clone()));
-    let (held, resumed) = (place(Effect::HoldRepliesUntilSaved), place(Effect::ResumeClients));
-    assert!(held.is_some() && held < resumed, "a restart could lose the epoch, and keep the writes");
     assert_winner_is_outbid(net, "no further fault");
+}
+
+/// A restart could otherwise lose that epoch, and keep the writes.
+#[test]
+fn a_master_resumes_only_when_its_newer_epoch_is_saved() {
+    let mut net = unheard_win();
+    let epoch = net.nodes[0].myself().config_epoch;
+    net.await_save(0, true);
+    net.advance(8000);
+    assert!(net.nodes[0].myself().config_epoch > epoch && !takes_writes(&net));
+    net.await_save(0, false);
+    until(&mut net, "the pause ends", 200, takes_writes);
 }
 
 #[test]

@@ -61,6 +61,7 @@ pub fn save_nodes_conf(core: &mut Core, save: Save) {
     // A change that waits for an fsync must outlive a kill meanwhile, like any other: the node acts on it already.
     let first = (save == Save::Durable).then(|| core.node.nodes_file.request(Save::Soon));
     let second = core.node.nodes_file.request(save);
+    core.node.nodes_file.report_to(&mut core.cluster, core.env.bus_now());
     let mut content = None;
     first.into_iter().chain([second]).for_each(|write| write_nodes_conf(core, write, &mut content));
 }
@@ -150,6 +151,7 @@ pub fn synced_nodes_conf(core: &mut Core, result: i32) {
 fn saved_nodes_conf(core: &mut Core) {
     let had_failed = core.node.nodes_file.write_succeeded();
     let write = core.node.nodes_file.complete_save();
+    core.node.nodes_file.report_to(&mut core.cluster, core.env.bus_now());
     while let Some(held) = core.node.nodes_file.next_released() {
         send_held(core, held);
     }

@@ -259,6 +259,11 @@ impl NodesFile {
         self.barrier.pass_or_hold(held)
     }
 
+    /// Tells the state machine which saves its messages wait for.
+    pub(super) fn report_to(&self, cluster: &mut Cluster, now: u64) {
+        cluster.note_saves(&self.barrier, now);
+    }
+
     /// The number of the save that a message sent now must wait for.
     pub(super) fn save_to_await(&self) -> u64 {
         self.barrier.asked()

@@ -55,7 +55,8 @@ impl World {
     }
 
     fn write(&mut self, i: usize, write: Write) {
-        let node = &mut self.nodes[i];
+        let (now, node) = (self.nodes[i].clock(self.now), &mut self.nodes[i]);
+        node.cluster.iter_mut().for_each(|brain| brain.note_saves(&node.disk.promises, now));
         let Some(brain) = node.cluster.as_ref().filter(|_| write != Write::Nothing) else { return };
         self.outcome.writes += 1;
         self.outcome.written_lines += brain.nodes().size_hint().0 as u64;
