@@ -1,8 +1,8 @@
 //! A replica may win a manual failover, and fall silent before anybody has heard of that. When it returns, its epoch would
 //! replace the master and undo all writes since. So a master whose replica is silent at the timeout *outbids* it before it resumes.
 //!
-//! That would undo the writes of the winner, so it is unsure of its role (`stalls`) until its predecessor follows it or has failed. It is enough if most
-//! masters have heard of it before the timeout, because the predecessor asks them first.
+//! That would undo the writes of the winner, so it is unsure of its role (`stalls`) until its predecessor follows it or has
+//! failed. It is enough if most masters have heard of it before the timeout, because the predecessor asks them first.
 
 use base::probe::{self, Mark};
 
