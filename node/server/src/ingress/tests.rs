@@ -204,21 +204,6 @@ fn a_message_goes_only_to_cores_that_may_have_subscribers() {
 }
 
 #[test]
-fn a_subscriber_on_any_port_gets_the_message_of_a_script_before_it_leaves() {
-    for listener in [ListenerKind::Ingress, ListenerKind::Node] {
-        for leaves in ["UNSUBSCRIBE", "RESET", "QUIT"] {
-            let mut pair = Pair::with_open_gates();
-            let subscriber = pair.cores[1].connect_to(listener);
-            pair.cores[1].request(subscriber, "SUBSCRIBE news");
-            let script = ["EVAL", "redis.call('PUBLISH', 'news', 'text')", "1", "b"];
-            assert_eq!(pair.cores[0].request_words(pair.client, &script), "$-1");
-            let replies = pair.cores[1].request(subscriber, leaves);
-            assert!(replies.starts_with("*3 $7 message $4 news $4 text"), "{leaves}: {replies}");
-        }
-    }
-}
-
-#[test]
 fn a_read_of_a_stream_holds_up_its_pipeline_only_if_it_may_block() {
     for (read, replies) in [("XREAD STREAMS a 0", "*-1 :1"), ("XREAD BLOCK 0 STREAMS a 0", "")] {
         let mut pair = Pair::with_open_gates();

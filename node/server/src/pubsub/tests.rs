@@ -52,3 +52,20 @@ fn a_monitor_sees_commands_except_administrative_ones() {
     core.request(client, "GET a");
     assert!(core.output(monitor).ends_with(r#" [0 127.0.0.1:1] "GET" "a""#));
 }
+
+#[test]
+fn a_subscriber_on_any_port_gets_the_message_of_a_script_before_it_leaves() {
+    for listener in [ListenerKind::Ingress, ListenerKind::Node] {
+        for leaves in ["UNSUBSCRIBE", "RESET", "QUIT"] {
+            let mut cores = Core::siblings_for_test(2, |config| config.ringmaster.ingress_port = 6000);
+            let (publisher, subscriber) =
+                (cores[0].connect_to(ListenerKind::Ingress), cores[1].connect_to(listener));
+            cores[1].request(subscriber, "SUBSCRIBE news");
+            let script = ["EVAL", "redis.call('PUBLISH', 'news', 'text')", "1", "b"];
+            assert_eq!(cores[0].request_words(publisher, &script), "$-1");
+            assert!(cores[1].mesh.gates().has_pieces());
+            let replies = cores[1].request(subscriber, leaves);
+            assert!(replies.starts_with("*3 $7 message $4 news $4 text"), "{leaves}: {replies}");
+        }
+    }
+}
