@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use base::SLOT_COUNT;
+use base::probe::Mark;
 use kernel::{count, fail};
 use resp::{NotResp, ParsedReply};
 
@@ -399,11 +400,15 @@ pub fn connection_may_end(setup: &Setup, history: &History, node: Node, request:
     let may_be_replaced = setup.has_replicas()
         && history.stalled.contains(&node.machine)
         && history.outage() >= setup.node_timeout / 2;
+    // The winner of a manual failover cannot confirm its replies if it is cut off before its master has heard of it.
+    let may_be_outbid =
+        has_faults && history.has_handovers && kernel::has_counted(Mark::StalledMasterHasLostRole.name());
     let has_reason = is_ending
         || history.has_resets
         || history.has_disk_errors
         || is_unconfirmed
         || may_be_replaced
+        || may_be_outbid
         || setup.is_group();
     require(ENDS, has_reason, || format!("{node} has closed the connection instead of answering {request}"));
 }
