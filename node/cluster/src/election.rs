@@ -208,7 +208,9 @@ impl Cluster {
 
     fn has_majority(&self, ballot: &Ballot) -> bool {
         let is_witnessed = |voter: &&NodeId| {
-            self.witnesses_for(**voter).iter().all(|witness| ballot.witnesses.get(witness) == Some(&true))
+            self.witnesses_for(**voter, ballot.epoch)
+                .iter()
+                .all(|witness| ballot.witnesses.get(witness) == Some(&true))
         };
         ballot.votes.len() >= ballot.quorum
             && ballot.votes.iter().filter(is_witnessed).count() >= ballot.quorum
@@ -219,7 +221,7 @@ impl Cluster {
         let Some(at) = self.election.ballots.iter().rposition(has_votes) else { return };
         let ballot = &self.election.ballots[at];
         let mut missing: BTreeSet<NodeId> =
-            ballot.votes.iter().flat_map(|voter| self.witnesses_for(*voter)).collect();
+            ballot.votes.iter().flat_map(|voter| self.witnesses_for(*voter, ballot.epoch)).collect();
         missing.retain(|witness| !ballot.witnesses.contains_key(witness));
         if !missing.is_empty() && !self.has_majority(ballot) {
             self.ask_witnesses(&missing, ballot.epoch);

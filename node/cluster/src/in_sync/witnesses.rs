@@ -3,7 +3,7 @@
 //! A voter can vote for its own successor first and for another candidate afterwards. That successor does not know of the
 //! second vote, and could accept a set that lets the candidate's master go on without it. The candidate hears of the first
 //! vote from a voter that both majorities share. So it counts such a voter only when each possible successor has *witnessed*
-//! its candidacy: stored it like a vote of its own.
+//! its candidacy: stored it like a vote of its own. A voter that has been elected again since is such a successor itself.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::state::Cluster;
 use crate::wire::Header;
 
 impl Cluster {
-    /// The nodes that may have replaced `voter`, and must witness this replica's candidacy before that vote counts.
-    pub(crate) fn witnesses_for(&self, voter: NodeId) -> BTreeSet<NodeId> {
+    /// The nodes that may have replaced `voter`, and must witness this replica's candidacy before its vote in `ballot` counts.
+    pub(crate) fn witnesses_for(&self, voter: NodeId, ballot: u64) -> BTreeSet<NodeId> {
         // Even with FORCE, a replica that takes itself to be in sync must not lose writes without knowing it.
         let is_needed = self.is_in_sync();
         let Some(voter) =
@@ -34,8 +34,12 @@ impl Cluster {
         });
         let successors =
             votes.map(|(vote, _)| vote.candidate).chain(set.filter(|set| set.is_on()).map(|set| set.master));
+        // Another master may have accepted sets in between.
+        let is_back = set.is_some_and(|set| set.master == voter.id && set.version.epoch > ballot);
         successors
-            .filter(|id| *id != voter.id && self.find_node(*id).is_some_and(|node| node.keeps_sets()))
+            .filter(|id| {
+                (is_back || *id != voter.id) && self.find_node(*id).is_some_and(|node| node.keeps_sets())
+            })
             .collect()
     }
 

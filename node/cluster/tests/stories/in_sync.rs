@@ -1,6 +1,6 @@
 //! The in-sync set of `synchronous-replication`: who is elected, and when a master may go on without a replica.
 
-use cluster::{Cluster, Config, Protection, Random, Stored};
+use cluster::{Cluster, Config, NoFailover, Protection, Random, Stored};
 
 use crate::kit::{Net, config};
 
@@ -425,6 +425,37 @@ fn the_vote_of_a_master_that_may_be_replaced_counts_only_once_its_successor_know
         net.advance(3000);
         assert!(is_master(&net, 3));
     }
+}
+
+#[test]
+fn nor_does_that_vote_count_when_the_master_has_been_elected_again() {
+    let mut net = cluster(3, &[3]);
+    let keep_other = |net: &mut Net, master: usize, member: usize| {
+        let members = [net.id(member)].into();
+        net.with(master, |node, now| node.keep_in_sync(members, now));
+    };
+    keep_other(&mut net, 1, 4);
+    let let_stand = |net: &mut Net, replica_no_failover| {
+        let config = Config { synchronous: true, replica_no_failover, ..config(3) };
+        net.with(3, |node, now| node.set_config(config, now));
+        net.with(3, |node, now| node.tick(now));
+    };
+    let_stand(&mut net, NoFailover::Yes);
+    net.apart.extend([[0, 1], [0, 2], [0, 3]]);
+    net.advance(3500);
+    net.apart.extend([[3, 4], [1, 4]]);
+    net.ok(4, "failover force");
+    let_stand(&mut net, NoFailover::No);
+    assert!(net.logged(1, "Failover auth granted") && is_master(&net, 4) && !is_master(&net, 3));
+    keep(&mut net, &[]);
+    assert_eq!(awaited(&net), 0, "node 4 has accepted that");
+    net.apart.remove(&[1, 4]);
+    net.with(4, |node, now| node.resume_after_loss(now));
+    keep_other(&mut net, 4, 1);
+    net.ok(1, "failover force");
+    assert!(is_master(&net, 1));
+    net.advance(100);
+    assert!(!is_master(&net, 3));
 }
 
 #[test]
