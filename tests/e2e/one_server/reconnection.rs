@@ -77,6 +77,20 @@ fn a_failover_is_final_once_its_target_has_accepted() {
     assert_eq!(admin.info("role"), "slave");
 }
 
+/// As if it had lost power between its acknowledgment and the request of its master.
+#[test]
+fn a_replica_that_has_restarted_takes_over_only_with_all_writes() {
+    let replica = Server::start(2, &["--replicaof", "127.0.0.1", &free_ports(1).to_string()]);
+    let mut master = replica.client();
+    wait_until("it has loaded its files", || master.info("loading") == "0");
+    let (id, offset) =
+        (master.info("master_replid"), master.info("master_repl_offset").parse::<u64>().unwrap());
+    expect(&mut master, &format!("PSYNC {id} {} FAILOVER", offset + 2), "-ERR PSYNC FAILOVER refused");
+    assert_eq!(master.info("role"), "slave");
+    master.send(format!("PSYNC {id} {} FAILOVER\r\n", offset + 1).as_bytes());
+    wait_until("it has taken over", || replica.client().info("role") == "master");
+}
+
 #[test]
 fn a_command_that_fails_on_a_replica_of_the_process_ends_it_if_that_is_configured() {
     const DIVERGE: &str = "EVAL \"redis.set_repl(redis.REPL_NONE) redis.call('DEL', 'a')\" 0;RPUSH a x";

@@ -107,7 +107,7 @@ pub fn sync(core: &mut Core, call: &mut Call<'_>) -> CommandResult {
         if core.env.config().is_replicated() {
             return Err(IN_GROUP);
         }
-        core.shared.replication.with(|shared| shared.check_takeover(args[1]))?;
+        core.shared.replication.with(|shared| shared.check_takeover(args[1], args[2]))?;
         follow::take_over(core)?;
     }
     accept_replica(core, call.client, (args.len() > 1).then(|| (args[1], args[2])))?;

@@ -479,12 +479,17 @@ impl Shared {
         }
     }
 
-    /// Checks PSYNC FAILOVER from a master whose stream has this `id`.
-    pub(super) fn check_takeover(&self, id: &[u8]) -> CommandResult {
-        match self.source {
+    /// Checks PSYNC FAILOVER from a master whose stream has this `id`, and goes on at the offset `next`.
+    pub(super) fn check_takeover(&self, id: &[u8], next: &[u8]) -> CommandResult {
+        let lacks_writes = resp::parse_integer(next).is_some_and(|next| next > self.offset() as i64 + 1);
+        match &self.source {
             None => Err(Error::new("ERR PSYNC FAILOVER can't be sent to a master.")),
             _ if !id.eq_ignore_ascii_case(self.stream.history.id.as_str().as_bytes()) => {
                 Err(Error::new("ERR PSYNC FAILOVER replid must match my replid."))
+            }
+            // The master relies on what it has acknowledged before a restart. One that has stayed up is behind only with FORCE.
+            Some(source) if lacks_writes && !source.master.has_been_up() => {
+                Err(Error::new("ERR PSYNC FAILOVER refused: this replica has restarted, and lacks writes."))
             }
             _ => Ok(()),
         }
