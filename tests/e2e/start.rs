@@ -132,6 +132,14 @@ fn nothing_is_promised_while_nodes_conf_cannot_be_written() {
     assert!(kept(&second.folder) && second.log().contains("can be written again"));
 }
 
+/// Puts a folder in the place of a file that a running server saves. No rename can replace it, because it is not empty.
+pub fn make_unwritable(file: &Path) {
+    wait_until("a folder has its name", || {
+        _ = fs::remove_file(file);
+        fs::create_dir_all(file.join("obstacle")).is_ok()
+    });
+}
+
 /// Its siblings are a majority, and do not hear it either.
 #[test]
 fn a_master_that_cannot_save_a_commitment_stops_serving_until_it_can() {
@@ -143,11 +151,7 @@ fn a_master_that_cannot_save_a_commitment_stops_serving_until_it_can() {
     wait_until("it is a replica", || admin.line(&order).text() == "OK");
     wait_until("its master knows that", || client.line("CLUSTER NODES").text().contains("slave"));
     let file = masters.folder.join(masters.port.to_string()).join("nodes.conf");
-    // Nothing can replace a folder that has files in it.
-    wait_until("a folder has its name", || {
-        _ = fs::remove_file(&file);
-        fs::create_dir_all(file.join("obstacle")).is_ok()
-    });
+    make_unwritable(&file);
     Client::connect(masters.port).send(b"CLUSTER SAVECONFIG\r\n");
     wait_until("it refuses writes", || client.line("SET b 1").to_string().contains("CLUSTERDOWN"));
     fs::remove_dir_all(&file).unwrap();

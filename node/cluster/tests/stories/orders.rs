@@ -160,21 +160,26 @@ fn nor_one_that_was_cut_off() {
     }
 }
 
-/// Node 3 wins while its master is cut off, and is then cut off itself for `silence` ms.
+/// `replica` wins while its master, node 0, is cut off. It is then cut off itself for `silence` ms.
+fn win_alone(net: &mut Net, replica: usize, silence: u64) {
+    net.offsets.insert(0, 100);
+    order(net, &[replica], FailoverMode::Graceful);
+    net.silent.insert(0);
+    net.offsets.insert(replica, 100);
+    until(net, "the win", 1000, |net| net.nodes[replica].myself().is_master());
+    net.silent.insert(replica);
+    net.advance(silence);
+    net.silent.remove(&replica);
+    net.reset_links(replica);
+}
+
+/// The same for node 3 of a sharded cluster with the default node timeout.
 fn win_without_master(silence: u64) -> Net {
     let mut net = Net::cluster(3, 3);
     (0..6).for_each(|i| {
         net.with(i, |node, now| node.set_config(Config { node_timeout: 15_000, ..config(i) }, now))
     });
-    net.offsets.insert(0, 100);
-    order(&mut net, &[3], FailoverMode::Graceful);
-    net.silent.insert(0);
-    net.offsets.insert(3, 100);
-    until(&mut net, "the win", 1000, |net| net.nodes[3].myself().is_master());
-    net.silent.insert(3);
-    net.advance(silence);
-    net.silent.remove(&3);
-    net.reset_links(3);
+    win_alone(&mut net, 3, silence);
     net
 }
 
@@ -220,16 +225,8 @@ fn group() -> Net {
 #[test]
 fn the_winner_in_a_group_may_be_outbid_until_a_majority_has_heard_of_it() {
     let mut net = group();
-    net.offsets.insert(0, 100);
-    order(&mut net, &[1], FailoverMode::Graceful);
-    net.silent.insert(0);
-    net.offsets.insert(1, 100);
-    until(&mut net, "the win", 1000, |net| net.nodes[1].myself().is_master());
-    net.silent.insert(1);
-    net.advance(1000);
+    win_alone(&mut net, 1, 1000);
     assert!(net.nodes[1].may_be_outbid());
-    net.silent.remove(&1);
-    net.reset_links(1);
     until(&mut net, "the answers of node 2", 1000, |net| !net.nodes[1].may_be_outbid());
 }
 

@@ -9,6 +9,7 @@ use kit::{Client, Process, Value, free_ports, ringmaster, standalone_peer, wait_
 
 use crate::one_server::expect;
 use crate::replication::sender::core_of_replica;
+use crate::start::make_unwritable;
 use crate::tls::TestAuthority;
 
 const LAYOUT: &str = "--cluster-layout replicated";
@@ -333,12 +334,8 @@ fn a_master_is_elected_again_before_it_goes_on_without_a_candidate_that_may_have
 fn a_member_that_could_not_write_its_file_sends_no_wrong_proof() {
     let members = trio("--cluster-secret secret --synchronous-replication no");
     let [master, replica, _] = &members;
-    // Nothing can replace a folder that has files in it.
     let file = replica.state_file();
-    wait_until("a folder has its name", || {
-        _ = fs::remove_file(&file);
-        fs::create_dir_all(file.join("obstacle")).is_ok()
-    });
+    make_unwritable(&file);
     replica.order("CONFIG SET timeout 1000", "+OK");
     replica.await_log("Could not write group.conf");
     replica.order("GROUP FAILOVER", "+OK");
