@@ -487,7 +487,7 @@ impl Shared {
             _ if !id.eq_ignore_ascii_case(self.stream.history.id.as_str().as_bytes()) => {
                 Err(Error::new("ERR PSYNC FAILOVER replid must match my replid."))
             }
-            // The master relies on what it has acknowledged before a restart. One that has stayed up is behind only with FORCE.
+            // The master may rely on an offset that this replica acknowledged before it restarted. Otherwise only FORCE finds it behind.
             Some(source) if lacks_writes && !source.master.has_been_up() => {
                 Err(Error::new("ERR PSYNC FAILOVER refused: this replica has restarted, and lacks writes."))
             }
