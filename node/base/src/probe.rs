@@ -475,6 +475,8 @@ marks! {
     SuccessorImportsAgain,
     /// A restarted master refuses to remove a member that is running and may have newer data.
     AwaitedMemberStays,
+    /// A member learns from gossip of a master of its group whose address another process has by now.
+    LostMasterIsIntroduced,
     /// A promoted replica deletes the keys of an import that its master did not finish.
     SuccessorDeletesImportedKeys,
     /// An import is refused because a SETSLOT for one of its slots is waiting for the replicas.

@@ -1,6 +1,7 @@
 //! Received gossip about other nodes, and ping extensions in which a node describes itself.
 
 use base::NodeId;
+use base::probe::{self, Mark};
 
 use crate::access::Restriction;
 use crate::node::{Flags, Node, NodeIndex};
@@ -89,7 +90,10 @@ impl Cluster {
 
     /// Adds an unknown node to the table under its real ID, unless it is banned.
     fn gossip_about_unknown(&mut self, entry: &GossipEntry, now: u64) {
-        let unusable = entry.flags.has(Flags::NOADDR.with(Flags::HANDSHAKE)) || entry.ip.is_empty();
+        let has_lost_address = entry.flags.has(Flags::NOADDR);
+        let unusable = entry.flags.has(Flags::HANDSHAKE)
+            || entry.ip.is_empty()
+            || has_lost_address && !self.is_master_of_group(entry.id);
         if unusable || entry.bus_port == 0 || self.is_banned(entry.id, now) {
             return;
         }
@@ -102,6 +106,10 @@ impl Cluster {
         node.data_received = now;
         if let Some(index) = self.nodes.insert(node) {
             self.set_gossiped_address(index, entry);
+            if has_lost_address {
+                probe::mark(Mark::LostMasterIsIntroduced);
+                self.lose_address(index, now);
+            }
             self.recognise_sibling(index, now);
             self.save_news_of(index);
         }

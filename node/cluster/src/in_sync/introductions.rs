@@ -1,6 +1,8 @@
 //! How the voters of a group come to know each other. Gossip is too slow for that, and ends with the master: voters that
 //! are strangers then ignore each other's packets, and are no majority.
 
+use base::NodeId;
+
 use super::{InSync, kind, set};
 use crate::node::NodeIndex;
 use crate::receive::Source;
@@ -30,6 +32,12 @@ impl Cluster {
             });
             self.send_in_sync(&to, kind::NEWS, &set::news(self.in_sync.sets.values(), []));
         }
+    }
+
+    /// Whether the newest set of this group is of the node `id`. A voter must know that node even if it is gone for good, to
+    /// report its failure and to vote for its successor. It may have been away, or have removed it during its election.
+    pub(crate) fn is_master_of_group(&self, id: NodeId) -> bool {
+        self.config.is_group && self.in_sync.sets.values().any(|set| set.master == id)
     }
 
     /// Takes the message of an unknown node for a MEET, if its roster has that node and is not outdated.
