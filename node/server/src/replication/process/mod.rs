@@ -488,9 +488,9 @@ impl Shared {
                 Err(Error::new("ERR PSYNC FAILOVER replid must match my replid."))
             }
             // The master may rely on an offset that this replica acknowledged before it restarted. Otherwise only FORCE finds it behind.
-            Some(source) if lacks_writes && !source.master.has_been_up() => {
-                Err(Error::new("ERR PSYNC FAILOVER refused: this replica has restarted, and lacks writes."))
-            }
+            Some(source) if lacks_writes && !source.master.has_been_up() => Err(Error::new(
+                "ERR PSYNC FAILOVER refused: this replica lacks writes, and has not reached its master yet.",
+            )),
             _ => Ok(()),
         }
     }
