@@ -31,6 +31,7 @@ pub const ONE_ORDER: &str = "all reads of a key show its writes in the same orde
 pub const SERIAL: &str = "transactions have the same order in all their keys";
 pub const STRICT: &str = "the history of a group is strictly serializable";
 pub const ONE_CHANNEL: &str = "the subscribers of an ingress get all messages in one order";
+pub const COUNTS_RECEIVERS: &str = "PUBLISH counts the subscribers of its ingress";
 pub const ENDS: &str = "every request ends";
 pub const ON_TIME: &str = "a blocking command times out on time";
 pub const KEYS_COUNT_ONCE: &str = "each key is counted once";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::books::{Kind, Outcome, Reading, Sent, Source};
-use super::checks::{self, ONE_CHANNEL};
+use super::checks::{self, COUNTS_RECEIVERS, ONE_CHANNEL};
 use super::clients::is_log;
 use super::connection::{Command, Connection, Node, Value};
 use super::dice::Dice;
@@ -230,10 +230,10 @@ pub async fn publishers(world: &'static World, step: Step, dice: &mut Dice) -> O
     let (sent, mut first) = (sent.into_iter().collect::<Option<Vec<_>>>()?, None);
     for connection in &mut subscribers {
         let mut got = Vec::new();
-        for _ in sent.iter().flatten() {
+        for _ in sent.iter().flat_map(|own| &own.messages) {
             got.push(connection.read(&subscribe).await?.items().last()?.text().to_owned());
         }
-        for own in &sent {
+        for Published { messages: own, .. } in &sent {
             let is_in_order = got.iter().filter(|message| own.contains(message)).eq(own);
             checks::require(ONE_CHANNEL, is_in_order, || format!("one sends {own:?}, and one gets {got:?}"));
         }
@@ -244,19 +244,31 @@ pub async fn publishers(world: &'static World, step: Step, dice: &mut Dice) -> O
             format!("a transaction is torn in {got:?}")
         });
     }
+    for count in sent.iter().flat_map(|own| &own.counts) {
+        checks::require(COUNTS_RECEIVERS, *count == subscribers.len() as i64, || {
+            format!("it counts {count} of {}", subscribers.len())
+        });
+    }
     Some(())
 }
 
-/// Publishes by commands, scripts and transactions, which send their message twice. Returns the acknowledged messages.
+/// The acknowledged messages of a client, and the replies of PUBLISH that it has seen.
+#[derive(Default)]
+struct Published {
+    messages: Vec<String>,
+    counts: Vec<i64>,
+}
+
+/// Publishes by commands, scripts and transactions, which send their message twice.
 async fn publish(
     world: &World,
     mut connection: Connection,
     channel: u64,
     length: Duration,
     mut dice: Dice,
-) -> Option<Vec<String>> {
+) -> Option<Published> {
     const ROUNDS: u32 = 6;
-    let (mut sent, start) = (Vec::new(), kernel::now());
+    let (mut sent, start) = (Published::default(), kernel::now());
     for round in 0..ROUNDS {
         kernel::sleep((start + length * round / ROUNDS).saturating_sub(kernel::now())).await;
         let (mut lines, mut requests) = (Vec::new(), Vec::new());
@@ -286,10 +298,9 @@ async fn publish(
                         1 => ("ARGV[3]", a.clone()),
                         _ => ("KEYS[1]:sub(2,-2)", format!("{{{a}}}")),
                     };
-                    let counting = script(key)
-                        .replace("redis.call('PUB", "type(redis.call('PUB")
-                        .replace("[2])", "[2]))");
-                    format!("EVAL {counting} 1 {name} {channel} {message} {b}")
+                    let counting =
+                        script(key).replace("redis.call('PUB", "n=(redis.call('PUB").replace("[2])", "[2]))");
+                    format!("EVAL local\tn\t{counting}return(n) 1 {name} {channel} {message} {b}")
                 }
                 _ => publish,
             };
@@ -299,9 +310,18 @@ async fn publish(
         let replies = connection.pipeline(&Vec::from_iter(lines.iter().map(String::as_str))).await?;
         for (last, messages) in requests {
             match replies[last].error() {
-                None => sent.extend(messages),
+                None => sent.messages.extend(messages),
                 Some(error) if error.starts_with("UNBLOCKED") || error.contains("killed") => return None,
                 Some(_) => {}
+            }
+            match &replies[last] {
+                // With `ingress-parallel-scripts yes`, a script counts only on its own core.
+                Value::Integer(_) if world.setup.has_parallel_scripts && lines[last].contains("KEYS") => {}
+                Value::Integer(count) => sent.counts.push(*count),
+                Value::Array(all) if let [Value::Integer(first), .., Value::Integer(second)] = all[..] => {
+                    sent.counts.extend([first, second]);
+                }
+                _ => {}
             }
         }
     }
