@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Slot};
 use cluster::{
-    Client, Cluster, CommandError, Config, ConnectFailure, Effect, FsyncBarrier, Keys, LinkId, Random,
-    Replication, Reply, Save, Stored,
+    Client, Cluster, CommandError, Config, ConnectFailure, Contribution, Effect, FsyncBarrier, Keys, LinkId,
+    Random, Replication, Reply, Save, Stored,
 };
 
 /// An empty keyspace.
@@ -129,6 +129,28 @@ impl Net {
             assert_eq!(node.nodes().count(), masters + replicas);
         }
         net.seen.clear();
+        net
+    }
+
+    /// Creates a group of three members, whose master is node 0.
+    pub fn group() -> Net {
+        let (now, config) =
+            (Net::new(0).now, |i| Config { is_group: true, node_timeout: 15_000, ..config(i) });
+        let member = |i: usize| Cluster::new(config(i), Random::from_number(i as u64 + 1), now);
+        let mut net = Net::of((0..3).map(member).collect(), now);
+        for (i, node) in net.nodes.iter_mut().enumerate() {
+            node.set_contribution(if i == 0 { Contribution::Data } else { Contribution::Nothing });
+        }
+        (1..3).for_each(|i| net.ok(i, "meet 127.0.0.1 7000"));
+        for _ in 0..100 {
+            (0..3).for_each(|i| net.with(i, |node, now| node.form_group(3, None, now)));
+            net.advance(100);
+        }
+        assert!(
+            net.nodes
+                .iter()
+                .all(|node| node.is_ok() && node.myself().is_master() == (node.my_id() == net.id(0)))
+        );
         net
     }
 

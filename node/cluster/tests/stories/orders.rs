@@ -1,6 +1,6 @@
 //! Failovers on order: of operators, several at a time, and of a master that is about to end.
 
-use cluster::{Cluster, Config, Contribution, Effect, FailoverMode, ProcessId, Random};
+use cluster::{Config, Effect, FailoverMode, ProcessId};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -205,26 +205,9 @@ fn a_winner_that_has_no_answer_in_time_waits_for_its_master_to_fail() {
     assert_eq!(net.nodes[3].settle_role(), Some(true));
 }
 
-/// A group of three members, whose master is node 0.
-fn group() -> Net {
-    let (now, config) = (Net::new(0).now, |i| Config { is_group: true, node_timeout: 15_000, ..config(i) });
-    let member = |i: usize| Cluster::new(config(i), Random::from_number(i as u64 + 1), now);
-    let mut net = Net::of((0..3).map(member).collect(), now);
-    for (i, node) in net.nodes.iter_mut().enumerate() {
-        node.set_contribution(if i == 0 { Contribution::Data } else { Contribution::Nothing });
-    }
-    (1..3).for_each(|i| net.ok(i, "meet 127.0.0.1 7000"));
-    for _ in 0..100 {
-        (0..3).for_each(|i| net.with(i, |node, now| node.form_group(3, None, now)));
-        net.advance(100);
-    }
-    assert!(masters(&net) == [0] && net.nodes.iter().all(Cluster::is_ok));
-    net
-}
-
 #[test]
 fn the_winner_in_a_group_may_be_outbid_until_a_majority_has_heard_of_it() {
-    let mut net = group();
+    let mut net = Net::group();
     win_alone(&mut net, 1, 1000);
     assert!(net.nodes[1].may_be_outbid());
     until(&mut net, "the answers of node 2", 1000, |net| !net.nodes[1].may_be_outbid());
