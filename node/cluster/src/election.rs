@@ -143,7 +143,7 @@ impl Cluster {
             probe::mark(Mark::ForceAwaitsFirstSync);
             return self.stand_back(Obstacle::FirstSync, now);
         }
-        if may_lag && self.is_data_too_old(now) {
+        if may_lag && self.is_data_too_old(now) && !self.has_best_files() {
             return self.log_obstacle(Obstacle::DataAge, now);
         }
         if may_lag && (self.is_held_as_empty() || self.awaits_return(master, now)) {
@@ -458,6 +458,9 @@ impl Cluster {
             }
             Obstacle::OutOfStep => {
                 "I may be missing writes from my primary. Waiting up to the node timeout for it to come back."
+            }
+            Obstacle::OutOfSync if self.config.is_group => {
+                "I'm not an in-sync replica, so I may be missing acknowledged writes. GROUP FAILOVER FORCE accepts that."
             }
             Obstacle::OutOfSync => {
                 "I'm not an in-sync replica, so I may be missing acknowledged writes. CLUSTER FAILOVER FORCE accepts that."

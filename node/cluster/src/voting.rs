@@ -69,6 +69,10 @@ impl Cluster {
             self.tell_of_exclusion(candidate);
             return self.log_routine_warning(format!("Failover auth denied to {label} {reason}"));
         }
+        let is_manual = request.message_flags & message_flag::FORCE_ACK != 0;
+        if !is_manual && self.stands_instead_of(candidate, request.offset) {
+            return self.log_routine_warning(format!("Failover auth denied to {label}: I have newer data"));
+        }
         if let Some(master) = self.nodes[candidate].master {
             self.vote_unless_outdated(candidate, master, request, now);
         }

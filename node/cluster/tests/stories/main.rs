@@ -12,6 +12,7 @@ mod doubts;
 mod failed_owners;
 mod failover;
 mod formation;
+mod groups;
 mod in_sync;
 mod kit;
 mod mixed_moves;

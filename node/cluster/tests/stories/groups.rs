@@ -1,0 +1,64 @@
+//! Elections in a group, where replicas vote.
+
+use cluster::{Config, Contribution, FailoverMode, NoFailover};
+
+use crate::failover::until;
+use crate::kit::{Net, config};
+
+/// The master and node 1 have ended with the offset 500. Node 1 is back with its AOF. Node 2 has kept running, and lags.
+fn restart_beside_lagging_member(generations: [u64; 2], can_stand: bool) -> Net {
+    let mut net = Net::group();
+    for i in 0..3 {
+        let mut config = Config { is_group: true, replica_validity_factor: 10, ..config(i) };
+        if i == 1 && !can_stand {
+            config.replica_no_failover = NoFailover::Yes;
+        }
+        net.with(i, |node, now| node.set_config(config, now));
+    }
+    net.generations.extend([(1, generations[0]), (2, generations[1])]);
+    net.offsets.extend([(0, 500), (1, 500), (2, 100)]);
+    net.advance(3000);
+    net.kill(0);
+    net.kill(1);
+    net.unlinked.insert(1);
+    net.restart(1);
+    net.nodes[1].set_contribution(Contribution::Data);
+    net.with(1, |node, now| node.log_loaded(false, now));
+    net
+}
+
+fn winner(net: &mut Net) -> usize {
+    let find = |net: &Net| (1..3).find(|i| net.nodes[*i].myself().is_master());
+    until(net, "a new master", 10_000, |net| find(net).is_some());
+    find(net).unwrap()
+}
+
+#[test]
+fn a_restarted_member_takes_over_instead_of_voting_for_older_data() {
+    assert_eq!(winner(&mut restart_beside_lagging_member([1, 1], true)), 1);
+    assert_eq!(winner(&mut restart_beside_lagging_member([2, 1], true)), 1);
+}
+
+#[test]
+fn a_restarted_member_votes_if_its_data_may_be_older_or_it_never_stands() {
+    for (generations, can_stand) in [([1, 2], true), ([0, 1], true), ([1, 0], true), ([1, 1], false)] {
+        assert_eq!(winner(&mut restart_beside_lagging_member(generations, can_stand)), 2, "{generations:?}");
+    }
+}
+
+#[test]
+fn a_restarted_member_votes_for_the_choice_of_the_operator() {
+    let mut net = restart_beside_lagging_member([1, 1], true);
+    net.advance(500);
+    net.with(2, |node, now| node.failover(FailoverMode::Force, "test", now).unwrap());
+    assert_eq!(winner(&mut net), 2);
+}
+
+#[test]
+fn a_restarted_member_does_not_take_over_unless_another_stands() {
+    let mut net = restart_beside_lagging_member([1, 1], true);
+    let never = Config { replica_no_failover: NoFailover::Yes, ..net.nodes[2].config().clone() };
+    net.with(2, |node, now| node.set_config(never, now));
+    net.advance(10_000);
+    assert!(net.nodes[1].myself().is_replica() && net.logged(1, "for longer than allowed"));
+}
