@@ -316,7 +316,7 @@ async fn publish(
             }
             match &replies[last] {
                 // With `ingress-parallel-scripts yes`, a script counts only on its own core.
-                Value::Integer(_) if world.setup.has_parallel_scripts && lines[last].contains("KEYS") => {}
+                Value::Integer(_) if world.setup.has_parallel_scripts && lines[last].contains("INCR") => {}
                 Value::Integer(count) => sent.counts.push(*count),
                 Value::Array(all) if let [Value::Integer(first), .., Value::Integer(second)] = all[..] => {
                     sent.counts.extend([first, second]);
