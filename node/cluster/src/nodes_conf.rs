@@ -75,6 +75,7 @@ struct Parsed {
     restarts: u64,
     removed_seeds: Vec<String>,
     stands_in: u64,
+    master_sends_setslot: u64,
     in_doubt: SlotSet,
     without_keys: SlotSet,
     given_up: SlotSet,
@@ -129,6 +130,9 @@ impl Cluster {
         text.extend(self.seeds.removed.iter().map(|address| format!(" removedSeed {address}")));
         if self.stands_in(self.myself()) {
             text.push_str(" standsIn 1");
+        }
+        if !self.config.is_group && self.master().is_some_and(Node::replicates_setslot) {
+            text.push_str(" masterSendsSetslot 1");
         }
         if self.config.is_group {
             let _ =
@@ -276,6 +280,7 @@ impl Parsed {
                 "wholeinboot" => self.whole_in_boot = number(value, name)?,
                 "formationplan" => self.plan = number(value, name)?,
                 "standsin" => self.stands_in = number(value, name)?,
+                "mastersendssetslot" => self.master_sends_setslot = number(value, name)?,
                 "removedseed" => self.removed_seeds.push(value.to_owned()),
                 "slotsindoubt" => self.in_doubt = read_slot_list(value)?,
                 "slotswithoutkeys" => self.without_keys = read_slot_list(value)?,
@@ -429,6 +434,9 @@ impl Parsed {
         cluster.group.restarts = self.restarts.wrapping_add(1);
         cluster.seeds.removed.extend(self.removed_seeds.iter().cloned());
         cluster.role_balance.stands_in = self.stands_in != 0;
+        if let Some(master) = cluster.myself().master {
+            cluster.nodes[master].flags.set(Flags::LIGHT_HEADER, self.master_sends_setslot != 0);
+        }
         cluster.in_sync = self.in_sync;
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;

@@ -19,6 +19,13 @@ struct Open {
     other: NodeId,
 }
 
+impl Node {
+    /// Whether its replicas get CLUSTER SETSLOT. Valkey began to send it with the version that has light headers.
+    pub(crate) fn replicates_setslot(&self) -> bool {
+        self.flags.has(Flags::LIGHT_HEADER)
+    }
+}
+
 impl Cluster {
     /// The migrating and importing slots.
     pub fn open_slots(&self) -> impl Iterator<Item = Slot> {
@@ -58,12 +65,7 @@ impl Cluster {
     /// Called after a promotion. If the old master did not replicate SETSLOT, imports the slots of other shards in `with_keys`.
     pub fn resume_unannounced_imports(&mut self, with_keys: impl Iterator<Item = Slot>, now: u64) {
         let copies = std::mem::take(&mut self.slots.copies);
-        // Valkey began to replicate it with the version that has light headers. After a restart, the flags of a failed master are
-        // unknown, but the replication IDs of Ringmaster have a generation.
-        let is_silent = |master: &Node| {
-            !master.flags.has(Flags::LIGHT_HEADER) && self.replication.position.generation == 0
-        };
-        if !self.predecessor.and_then(|(id, _)| self.find_node(id)).is_some_and(is_silent) {
+        if self.predecessor.and_then(|(id, _)| self.find_node(id)).is_none_or(Node::replicates_setslot) {
             return;
         }
         for slot in with_keys.filter(|slot| !copies.contains(*slot)) {

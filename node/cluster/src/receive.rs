@@ -2,7 +2,7 @@
 
 use base::NodeId;
 
-use crate::effects::Effect;
+use crate::effects::{Effect, Save};
 use crate::links::LinkId;
 use crate::node::{Flags, NodeIndex};
 use crate::state::Cluster;
@@ -170,8 +170,13 @@ impl Cluster {
     /// Updates the sender from the packet header: last contact, capabilities, epochs and offset.
     fn update_sender(&mut self, sender: NodeIndex, via: Source, header: &Header, now: u64) {
         let (claims_master, transport) = (header.master.is_none(), self.transport_for(header));
+        let is_light = header.flags.has(Flags::LIGHT_HEADER);
+        let is_news = self.nodes[sender].replicates_setslot() != is_light && !self.config.is_group;
+        if is_news && self.myself().master == Some(sender) {
+            self.todo.request_save(Save::Soon);
+        }
         let node = &mut self.nodes[sender];
-        node.flags.set(Flags::LIGHT_HEADER, header.flags.has(Flags::LIGHT_HEADER));
+        node.flags.set(Flags::LIGHT_HEADER, is_light);
         (node.has_sent_packet, node.process) = (true, header.process);
         if header.message_flags & message_flag::EXTENSIONS != 0 {
             node.flags.set(Flags::EXTENSIONS, true);

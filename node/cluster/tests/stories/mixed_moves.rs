@@ -1,7 +1,7 @@
 //! The end of a migration in a cluster with Redis or Valkey nodes.
 
 use base::Slot;
-use cluster::{Cluster, Config, Effect, MoveNote, SetSlot, Stored};
+use cluster::{Cluster, Config, Effect, FailoverMode, MoveNote, Random, SetSlot, Stored};
 
 use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
@@ -130,4 +130,21 @@ fn a_source_follows_its_last_slots_to_such_a_target_only_if_it_has_no_keys_left(
             keys
         );
     }
+}
+
+#[test]
+fn a_restarted_replica_knows_whether_its_master_has_told_it_of_imports() {
+    let text = include_str!("../../../../tests/regression/released/0.3.0/replica/nodes.conf");
+    let imports_after_takeover = |text: &str| {
+        let now = Net::new(0).now;
+        let mut node = Cluster::load(text, config(3), Random::from_number(1), now).unwrap();
+        node.failover(FailoverMode::Takeover, "test", now).unwrap();
+        node.resume_unannounced_imports(Slot::new(16_000).into_iter(), now);
+        node.open_slots().count()
+    };
+    assert_eq!(imports_after_takeover(text), 0);
+    assert_eq!(imports_after_takeover(&text.replace(" masterSendsSetslot 1", "")), 1);
+
+    let net = Net::cluster(3, 3);
+    assert_eq!(imports_after_takeover(&net.nodes[3].nodes_conf()), 0);
 }
