@@ -24,7 +24,7 @@ pub(crate) struct Progress {
     /// The replica has all writes from before this time.
     complete_at: Option<u64>,
     /// The replica has denied its vote to a candidate with older data.
-    has_denied_older: bool,
+    pub(crate) has_denied_older: bool,
 }
 
 impl Cluster {
@@ -89,20 +89,13 @@ impl Cluster {
 
     /// Whether this member of a group has restarted with newer data than `candidate`, which asks for its vote with this
     /// `offset`. It must then stand itself, however old its files are, or that election would overwrite them.
-    pub(crate) fn stands_instead_of(&mut self, candidate: NodeIndex, offset: u64) -> bool {
+    pub(crate) fn stands_instead_of(&self, candidate: NodeIndex, offset: u64) -> bool {
         let node = &self.nodes[candidate];
         // Candidates rank each other by their offsets, so these must agree with the positions.
         let is_newer = self.announced_position().zip(node.position).is_some_and(|(own, other)| own > other)
             && self.replication.offset > offset as i64;
         let may_stand = self.is_willing() && !self.has_in_sync_set() && node.master == self.myself().master;
-        let stands = is_newer && may_stand && !self.has_live_data;
-        self.progress.has_denied_older |= stands;
-        stands
-    }
-
-    /// Whether [`Cluster::stands_instead_of`] has held, and this replica has not synchronized since.
-    pub(crate) fn has_best_files(&self) -> bool {
-        self.progress.has_denied_older && !self.has_live_data
+        is_newer && may_stand && !self.has_live_data
     }
 
     /// Whether the master has gone on without this replica for longer than a handshake takes, since `had_data_at`.

@@ -143,7 +143,8 @@ impl Cluster {
             probe::mark(Mark::ForceAwaitsFirstSync);
             return self.stand_back(Obstacle::FirstSync, now);
         }
-        if may_lag && self.is_data_too_old(now) && !self.has_best_files() {
+        let must_stand = self.progress.has_denied_older && !self.has_live_data;
+        if may_lag && self.is_data_too_old(now) && !must_stand {
             return self.log_obstacle(Obstacle::DataAge, now);
         }
         if may_lag && (self.is_held_as_empty() || self.awaits_return(master, now)) {
@@ -459,12 +460,10 @@ impl Cluster {
             Obstacle::OutOfStep => {
                 "I may be missing writes from my primary. Waiting up to the node timeout for it to come back."
             }
-            Obstacle::OutOfSync if self.config.is_group => {
-                "I'm not an in-sync replica, so I may be missing acknowledged writes. GROUP FAILOVER FORCE accepts that."
-            }
-            Obstacle::OutOfSync => {
-                "I'm not an in-sync replica, so I may be missing acknowledged writes. CLUSTER FAILOVER FORCE accepts that."
-            }
+            Obstacle::OutOfSync => &format!(
+                "I'm not an in-sync replica, so I may be missing acknowledged writes. {} FAILOVER FORCE accepts that.",
+                if self.config.is_group { "GROUP" } else { "CLUSTER" }
+            ),
             Obstacle::StreamStuck => {
                 "The last writes of my primary are waiting for a script that cannot be killed."
             }
