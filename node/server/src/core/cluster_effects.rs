@@ -77,6 +77,19 @@ impl Core {
         self.cluster.balance_roles(mode, can_store, now);
     }
 
+    fn become_replica(&mut self, ip: String, port: u16, full_sync: bool) {
+        self.node.forget_promotion();
+        replication::stop_confirming(self);
+        // What a suspended script has written is in no stream, so the offset does not describe the data.
+        let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands()
+            || self.scripting.writes_here();
+        if !self.replication.is_replica() {
+            self.scripting.note_demotion(has_diverged);
+        }
+        replication::follow(self, ip, port, full_sync || has_diverged);
+        pubsub::shard_changed(self);
+    }
+
     fn apply_cluster_effect(&mut self, effect: Effect) {
         match effect {
             Effect::SaveConfig { .. } => {} // Saved above.
@@ -133,18 +146,7 @@ impl Core {
                 self.update_expired_keys_mode();
                 self.resume_paused();
             }
-            Effect::BecomeReplicaOf { ip, port, full_sync, .. } => {
-                self.node.forget_promotion();
-                replication::stop_confirming(self);
-                // What a suspended script has written is in no stream, so the offset does not describe the data.
-                let has_diverged = self.scripting.is_busy() && self.propagation.batch().has_commands()
-                    || self.scripting.writes_here();
-                if !self.replication.is_replica() {
-                    self.scripting.note_demotion(has_diverged);
-                }
-                replication::follow(self, ip, port, full_sync || has_diverged);
-                pubsub::shard_changed(self);
-            }
+            Effect::BecomeReplicaOf { ip, port, full_sync, .. } => self.become_replica(ip, port, full_sync),
             Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
             Effect::Overrule(files) => self.replication.overrule(Scope::Core, files),
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
