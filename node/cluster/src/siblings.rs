@@ -353,7 +353,9 @@ impl Cluster {
         if !self.siblings.any() || self.formation.digest != 0 {
             return;
         }
-        let (half, beside) = (self.holds_half_of_votes(), self.is_beside_its_master());
+        // A process on its own is not meant to fail over.
+        let has_peers = || self.nodes().any(|node| !node.is_myself() && !node.sibling);
+        let (half, beside) = (self.holds_half_of_votes() && has_peers(), self.is_beside_its_master());
         let (half_before, beside_before) = std::mem::replace(&mut self.siblings.warned, (half, beside));
         if half && !half_before {
             let (votes, all) = (self.process_votes(), self.size());

@@ -71,9 +71,8 @@ impl Pair {
             assert!(!self.process.wait_for_end());
         }
         assert!(before == data_files(&self.process.folder), "{}", self.process.log());
-        // Another core may still log its progress, and the warnings of a start, while this one ends the process.
-        let is_other = |line: &&str| line.contains(" * ") || line.contains("This process holds");
-        self.process.log().lines().rfind(|line| !is_other(line)).unwrap_or_default().to_owned()
+        // Another core may still log its progress while this one ends the process.
+        self.process.log().lines().rfind(|line| !line.contains(" * ")).unwrap_or_default().to_owned()
     }
 
     fn path(&self, core: u16, name: &str) -> PathBuf {

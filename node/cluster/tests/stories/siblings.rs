@@ -36,7 +36,7 @@ fn a_bootstrapped_process_serves_at_once_and_opens_no_socket() {
         assert!(node.holds_half_of_votes());
         assert!(node.info_text().contains("cluster_process_holds_half_of_votes:1\r\n"));
     }
-    assert!(net.logged(0, "This process holds 3 of the cluster's 3 votes"));
+    assert!(!net.logged(0, "This process holds"));
 }
 
 #[test]
@@ -80,6 +80,7 @@ fn a_stranger_met_by_one_core_joins_all() {
         assert_eq!(node.nodes().count(), 4);
         assert!(!node.nodes_text(ClientTransport::default()).contains("handshake"));
     }
+    assert!(net.logged(0, "This process holds 3 of the cluster's 3 votes"));
     let ids: Vec<NodeId> = (0..3).map(|i| net.id(i)).collect();
     let slots: Vec<usize> = ids.iter().map(|id| net.nodes[3].find_node(*id).unwrap().slots.len()).collect();
     assert_eq!(slots, [5461, 5462, 5461]);
