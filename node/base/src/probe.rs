@@ -477,6 +477,12 @@ marks! {
     AwaitedMemberStays,
     /// A member learns from gossip of a master of its group whose address another process has by now.
     LostMasterIsIntroduced,
+    /// A replica that may lack more than a moment of writes is promoted, so the others keep their data.
+    LaggingReplicaIsPromoted,
+    /// A master is replaced by its predecessor, which has never followed it.
+    PredecessorReplacesSuccessor,
+    /// A restarted member of a group denies its vote to a candidate with older data.
+    RestartedMemberDeniesVote,
     /// A promoted replica deletes the keys of an import that its master did not finish.
     SuccessorDeletesImportedKeys,
     /// An import is refused because a SETSLOT for one of its slots is waiting for the replicas.

@@ -10,7 +10,7 @@
 //! and cannot know what it has missed, is not in step either.
 
 use crate::config::NoFailover;
-use crate::node::NodeIndex;
+use crate::node::{Node, NodeIndex};
 use crate::state::{Cluster, Replication};
 
 /// A replica is in step if it can lack only the writes of this time, ms. It covers two pings.
@@ -112,8 +112,7 @@ impl Cluster {
     /// Whether this replica was not in step with its failed `master`, which still has time to come back.
     pub(crate) fn awaits_return(&self, master: NodeIndex, now: u64) -> bool {
         let node = &self.nodes[master];
-        let silent_since = if node.ping_sent == 0 { now } else { node.ping_sent };
-        let was_in_step = self.was_in_step_at(silent_since);
+        let was_in_step = self.was_in_step_at(silent_since(node, now));
         let gone_since = node.probe.gone_since().unwrap_or(node.created).max(node.data_received);
         !was_in_step && !self.config.standard_elections && now <= gone_since + self.config.node_timeout
     }
@@ -125,4 +124,17 @@ impl Cluster {
         let may_return = master.probe.gone_since().is_some_and(|at| now <= at + self.config.node_timeout);
         may_return && !candidate.is_ringmaster && candidate.offset < master.offset
     }
+
+    /// Whether this replica, which replaces `master` now, may lack more of its writes than any failover can lose.
+    pub(crate) fn may_be_far_behind(&self, master: NodeIndex, now: u64) -> bool {
+        let is_chosen = self.manual.can_start(now) && !self.manual.is_forced;
+        // If the failover comes late, the master may have been silent for this replica alone.
+        let end = silent_since(&self.nodes[master], now).max(now.saturating_sub(self.election_timeout()));
+        let unwatched = if self.config.fast_failure_detection { 0 } else { self.config.ping_interval_ms() };
+        !is_chosen && !self.is_in_sync() && !self.was_in_step_at(end.saturating_sub(unwatched))
+    }
+}
+
+fn silent_since(master: &Node, now: u64) -> u64 {
+    if master.ping_sent == 0 { now } else { master.ping_sent }
 }

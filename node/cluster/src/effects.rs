@@ -148,9 +148,11 @@ pub enum Effect {
     BecomeMaster,
     /// No replica replaces this master after its restart. It goes on with the data that it has loaded.
     ContinueAsMaster,
-    /// This master goes on from files at this position, although other nodes of its shard may have more. `None` after a
-    /// promotion with the data of a running master.
+    /// This master goes on from data at this position, although other nodes of its shard may have much more. `None` after a
+    /// promotion with the recent data of a running master.
     Overrule(Option<Position>),
+    /// Keep a copy of the data if a full synchronization replaces them: the new master lacks the writes of this node.
+    KeepCopy,
     /// Reply to no client until the save of this event is on disk.
     HoldRepliesUntilSaved,
     /// Delete the whole data set (CLUSTER RESET of a replica).

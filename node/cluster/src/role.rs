@@ -1,5 +1,6 @@
 //! Role changes between master and replica, of this node and of others.
 
+use base::probe::{self, Mark};
 use base::{NodeId, Slot};
 
 use crate::candidacy::Progress;
@@ -224,9 +225,14 @@ impl Cluster {
             self.nodes[self.me].stored = None;
         }
         // It can return with an epoch that it took just before it failed. After a restart, these data may be of any age.
-        let predecessor = self.predecessor.take().filter(|_| self.promoted_at != 0);
-        let is_predecessor = predecessor.is_some_and(|(id, _)| id == self.nodes[master].id);
-        let has_made_way = (self.manual.replica == Some(master) || is_predecessor) && !full_sync;
+        let is_predecessor = self.predecessor.take().is_some_and(|(id, _)| id == self.nodes[master].id);
+        let has_made_way =
+            (self.manual.replica == Some(master) || is_predecessor && self.promoted_at != 0) && !full_sync;
+        // It has never followed this node, so it lacks all writes since the promotion. An unheard winner has acknowledged none.
+        if is_predecessor && self.unheard_win.is_none() {
+            probe::mark(Mark::PredecessorReplacesSuccessor);
+            self.effects.push_back(Effect::KeepCopy);
+        }
         self.had_data_at = if has_made_way { self.clock } else { 0 };
         self.has_live_data &= !full_sync;
         self.follow_master();
@@ -269,6 +275,10 @@ impl Cluster {
                 "Taking over by force, although I'm not in sync. Acknowledged writes may be lost.".into(),
             );
         }
+        let may_lack_writes = !self.has_live_data || self.may_be_far_behind(old_master, now);
+        if may_lack_writes && self.has_live_data {
+            probe::mark(Mark::LaggingReplicaIsPromoted);
+        }
         self.note_promotion(old_master);
         self.set_as_master(self.me);
         // The old master may have cast this shard's vote in any epoch so far.
@@ -278,7 +288,7 @@ impl Cluster {
         // With the offset 0, the position may be that of another shard.
         let files =
             if self.replication.offset == 0 { Position::default() } else { self.replication.position };
-        self.effects.push_back(Effect::Overrule((!self.has_live_data).then_some(files)));
+        self.effects.push_back(Effect::Overrule(may_lack_writes.then_some(files)));
         (self.promoted_at, self.was_absent) = (now, false);
         self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();

@@ -71,6 +71,7 @@ impl Cluster {
         }
         let is_manual = request.message_flags & message_flag::FORCE_ACK != 0;
         if !is_manual && self.stands_instead_of(candidate, request.offset) {
+            probe::mark(Mark::RestartedMemberDeniesVote);
             self.progress.has_denied_older = true;
             return self.log_routine_warning(format!("Failover auth denied to {label}: I have newer data"));
         }

@@ -1,4 +1,4 @@
-//! A replica keeps its files if a restarted master may have older data.
+//! A replica keeps its files if its master may have older data.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -88,6 +88,42 @@ fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
     assert!(is_master(older.port));
     rejoin(&mut newer);
     assert_eq!(kept_value(&newer), "new");
+}
+
+#[test]
+fn a_master_keeps_its_keys_when_a_replica_that_lags_takes_over() {
+    let (master, replica) = pair();
+    set_save_points(master.port);
+    expect(&mut master.connect_when_ok(), "SET a old;WAIT 1 0", ":1");
+    let cut = "ACL SETUSER default -psync -sync;CLIENT KILL TYPE replica;SET a new";
+    expect(&mut master.connect_when_ok(), cut, "+OK");
+    wait_until("it lags by seconds", || {
+        replica.info("master_link_status") == "down"
+            && replica.info("master_link_down_since_seconds").parse().is_ok_and(|seconds: i64| seconds > 2)
+    });
+    let order = "CONFIG SET repl-diskless-sync-delay 0;CLUSTER FAILOVER TAKEOVER";
+    expect(&mut Client::connect(replica.port), order, "+OK");
+    wait_until("it has synchronized", || master.log().contains("Finished with success"));
+    assert_eq!(kept_value(&master), "new");
+}
+
+#[test]
+fn a_master_keeps_its_keys_when_its_predecessor_returns_with_a_greater_epoch() {
+    let (mut former, mut successor) = pair();
+    let write = "CONFIG SET appendonly yes;SET a old;WAIT 1 0;WAITAOF 1 0 0";
+    expect(&mut former.connect_when_ok(), write, "*[:1, :0]");
+    former.kill();
+    expect(&mut Client::connect(successor.port), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    expect(&mut successor.connect_when_ok(), "SET a new;CLUSTER SAVECONFIG;SAVE", "+OK");
+    successor.kill();
+    // It had saved this epoch, and was killed before it could announce it.
+    let path = former.folder.join("nodes.conf");
+    let text = fs::read_to_string(&path).unwrap().replace(" 1 connected 0-", " 9 connected 0-");
+    fs::write(path, text).unwrap();
+    former.restart(&["--appendonly", "yes"]).unwrap();
+    expect(&mut former.connect_when_ok(), "GET a", "old");
+    rejoin(&mut successor);
+    assert_eq!(kept_value(&successor), "new");
 }
 
 /// A process with one core, and the port of its ingress.

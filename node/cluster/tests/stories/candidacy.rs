@@ -8,7 +8,7 @@ use crate::kit::{Net, config};
 const TIMEOUT: u64 = 6000;
 
 /// Three shards, of which node 3 replicates node 0 and is configured by `change`.
-fn shards(change: impl Fn(&mut Config)) -> Net {
+pub fn shards(change: impl Fn(&mut Config)) -> Net {
     let mut net = Net::cluster(3, 3);
     for i in 0..6 {
         let mut config = Config { node_timeout: TIMEOUT, ..config(i) };
@@ -44,9 +44,9 @@ fn restarts(net: &mut Net) {
     net.advance(500);
 }
 
-const MISHAPS: [fn(&mut Net); 4] = [waits_for_a_full_sync, lags, stalls, restarts];
+pub const MISHAPS: [fn(&mut Net); 4] = [waits_for_a_full_sync, lags, stalls, restarts];
 
-fn time_to_promotion(net: &mut Net) -> u64 {
+pub fn time_to_promotion(net: &mut Net) -> u64 {
     until(net, "promotion", 6 * TIMEOUT, |net| net.nodes[3].myself().is_master())
 }
 

@@ -487,7 +487,7 @@ fn a_winner_is_not_replaced_for_having_failed_as_a_replica() {
 
 /// Kills master `old` and lets its replica take over. It returns with an epoch that it took unheard, and that is so far
 /// `ahead` of its successor's.
-fn return_with_an_unheard_epoch(old: usize, ahead: u64, meanwhile: fn(&mut Net, usize)) -> Net {
+pub fn return_with_an_unheard_epoch(old: usize, ahead: u64, meanwhile: fn(&mut Net, usize)) -> Net {
     let mut net = Net::cluster(3, 3);
     net.kill(old);
     until(&mut net, "promotion", 10_000, |net| net.nodes[old + 3].myself().is_master());

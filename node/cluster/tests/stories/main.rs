@@ -7,6 +7,7 @@ mod announced;
 mod balance;
 mod candidacy;
 mod commands;
+mod copies;
 mod cut_off;
 mod doubts;
 mod failed_owners;

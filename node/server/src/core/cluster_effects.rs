@@ -149,6 +149,7 @@ impl Core {
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => self.become_replica(ip, port, full_sync),
             Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
             Effect::Overrule(files) => self.replication.overrule(Scope::Core, files),
+            Effect::KeepCopy => self.replication.owe_copy(Scope::Core),
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {
                 replication::finish_kept_stream(self);

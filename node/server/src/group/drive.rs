@@ -219,6 +219,7 @@ fn apply_effects(core: &mut Core) -> bool {
             Effect::PauseClients { .. } => member(core).hands_over = true,
             Effect::ResumeClients => member(core).hands_over = false,
             Effect::Overrule(files) => core.replication.overrule(Scope::Process, files),
+            Effect::KeepCopy => core.replication.owe_copy(Scope::Process),
             // The role and the saves that replies wait for are read from the state. The rest concerns slots and siblings.
             _ => {}
         }

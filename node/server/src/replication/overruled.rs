@@ -1,8 +1,8 @@
 //! Keeps a full synchronization from destroying the newest copy of a shard.
 //!
 //! A master that goes on from a snapshot or from nothing cannot wait for its replicas for ever, nor always tell whose files are
-//! newer. So until a replica has synchronized with it, it adds the position of those files to its FULLRESYNC reply. Unless that
-//! covers the data of the replica, the replica keeps a copy.
+//! newer. And a replica that lags can be the only one left to promote. So until a replica has synchronized with such a master, that
+//! adds the position of its data to its FULLRESYNC reply. Unless that covers the data of the replica, the replica keeps a copy.
 
 use base::probe::{self, Mark};
 use cluster::Position;
@@ -19,7 +19,7 @@ use crate::storage::keep_copy;
 /// Precedes the position in the reply.
 const KEYWORD: &str = "overrules ";
 
-const CAUSE: &str = "The PRIMARY has restarted with data that may be older than that of this replica";
+const CAUSE: &str = "The data of the PRIMARY may be older than that of this replica";
 
 /// Replicas can come with ever new addresses. One beyond this number keeps its files once too often.
 const EXEMPT_MAX: usize = 1024;
@@ -27,7 +27,7 @@ const EXEMPT_MAX: usize = 1024;
 /// What a master knows about the copies that it may replace with older data.
 #[derive(Default)]
 pub(super) struct Overruled {
-    /// The position of the files from which it has gone on.
+    /// The position of the data from which it has gone on.
     files: Option<Position>,
     /// The replicas that have synchronized since. Any core may change those of the process, so their memory is counted on none.
     exempt: Vec<String>,
@@ -65,6 +65,11 @@ impl Replication {
         });
     }
 
+    /// Notes that the master of this replica may lack its data.
+    pub fn owe_copy(&mut self, scope: Scope) {
+        self.change(scope, |stream| stream.owes_copy = true);
+    }
+
     /// Takes the `place` and the `remark` of a FULLRESYNC reply.
     pub fn note_remark(&mut self, scope: Scope, place: Option<(Id, u64)>, remark: &str) {
         let Some(theirs) = remark.strip_prefix(KEYWORD).and_then(Position::parse) else { return };
@@ -74,7 +79,9 @@ impl Replication {
         };
         // The link may have broken before the master has heard of the last synchronization.
         if own.generation == 0 || place.is_none_or(|(id, _)| id.generation() != own.generation) {
-            self.change(scope, |stream| stream.owes_copy |= !theirs.includes(own));
+            if !theirs.includes(own) {
+                self.owe_copy(scope);
+            }
             // Its own replicas may have the only files.
             self.overrule(scope, Some(theirs));
         }

@@ -342,6 +342,27 @@ fn a_member_keeps_its_aofs_if_it_was_down_when_its_master_restarted_without_pers
 }
 
 #[test]
+fn a_restarted_member_keeps_its_snapshot_when_one_that_lags_is_elected() {
+    let [mut master, mut newer, lagging] = three("--synchronous-replication no");
+    master.expect("MSET a old b old;WAIT 2 0", ":2");
+    lagging.process.freeze();
+    wait_until("it lags by seconds", || {
+        let info = login(master.ingress).line("INFO replication").text();
+        info.split(',').filter_map(|field| field.strip_prefix("lag=")?.parse().ok()).any(|lag: u64| lag > 2)
+    });
+    master.expect("CLIENT KILL TYPE replica;MSET a new b new;WAIT 1 0", ":1");
+    newer.order("SAVE", "+OK");
+    [&mut newer, &mut master].iter_mut().for_each(|member| member.process.kill());
+    newer.process.restart(&["--masterauth", "word", "--save", "3600 1"]).unwrap();
+    lagging.process.thaw();
+    lagging.order("CONFIG SET cluster-node-timeout 3000", "+OK");
+    lagging.await_lead();
+    newer.await_log("The previous data is kept as");
+    let [copy] = &kept(newer.state_file().parent().unwrap())[..] else { panic!("{}", newer.process.log()) };
+    assert!(fs::read(copy).unwrap().windows(3).any(|bytes| bytes == b"new"));
+}
+
+#[test]
 fn a_member_that_cannot_keep_a_copy_leaves_no_part_of_it() {
     let Some(disk) = SmallDisk::new(1 << 18) else { return };
     let options = [

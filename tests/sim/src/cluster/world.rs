@@ -359,7 +359,10 @@ impl World {
                 }
                 self.nodes[i].following = Some((id, self.now + wait));
             }
-            Effect::ContinueAsMaster | Effect::Overrule(_) | Effect::HoldRepliesUntilSaved => {}
+            Effect::ContinueAsMaster
+            | Effect::Overrule(_)
+            | Effect::KeepCopy
+            | Effect::HoldRepliesUntilSaved => {}
             Effect::BecomeMaster => {
                 if let Some((master, _)) = self.nodes[i].following.take() {
                     self.promoted_with_keys(i, master);

@@ -1,0 +1,83 @@
+//! After which changes of roles a node keeps a copy of the data that a full synchronization replaces.
+
+use cluster::{Config, Effect};
+
+use crate::candidacy::{MISHAPS, shards, time_to_promotion};
+use crate::failover::return_with_an_unheard_epoch;
+use crate::kit::Net;
+
+/// Waits until node 3 is promoted. Returns whether it has the others keep their data.
+fn winner_overrules(net: &mut Net) -> bool {
+    time_to_promotion(net);
+    let files = net.seen.iter().rev().find_map(|seen| match seen {
+        (3, Effect::Overrule(files)) => Some(files),
+        _ => None,
+    });
+    files.expect("each promotion has this effect").is_some()
+}
+
+#[test]
+fn a_winner_that_was_not_in_step_overrules() {
+    for (case, mishap) in MISHAPS.into_iter().enumerate() {
+        for order in [None, Some("failover force"), Some("failover takeover")] {
+            let mut net = shards(|_| {});
+            mishap(&mut net);
+            net.kill(0);
+            order.into_iter().for_each(|order| net.ok(3, order));
+            assert!(winner_overrules(&mut net), "{case}, {order:?}");
+        }
+    }
+}
+
+#[test]
+fn a_winner_that_was_cut_off_long_before_the_failure_overrules() {
+    let mut net = shards(|_| {});
+    net.advance(1000);
+    net.silent.insert(3);
+    net.advance(20_000);
+    net.kill(0);
+    net.silent.clear();
+    assert!(winner_overrules(&mut net));
+}
+
+#[test]
+fn an_ordinary_failover_leaves_no_copy() {
+    let ends: [fn(&mut Net); 5] = [
+        |net| net.kill(0),
+        |net| _ = net.silent.insert(0),
+        |net| net.ok(3, "failover"),
+        |net| net.ok(3, "failover force"),
+        |net| net.ok(3, "failover takeover"),
+    ];
+    for (case, end) in ends.into_iter().enumerate() {
+        for (fast_failure_detection, ms) in [(true, 1000), (false, 4000), (false, 5900)] {
+            let mut net = shards(|config| *config = Config { fast_failure_detection, ..config.clone() });
+            net.advance(ms);
+            end(&mut net);
+            assert!(!winner_overrules(&mut net), "{case}, {ms} ms");
+            net.silent.clear();
+            net.advance(1000);
+            assert!(net.seen.iter().all(|(_, effect)| *effect != Effect::KeepCopy), "{case}, {ms} ms");
+        }
+    }
+}
+
+#[test]
+fn a_master_keeps_a_copy_if_its_predecessor_replaces_it_without_having_followed_it() {
+    let mut net = return_with_an_unheard_epoch(0, 1, Net::kill);
+    net.advance(6000);
+    net.restart(3);
+    net.advance(500);
+    assert!(net.nodes[3].myself().is_replica() && net.seen.contains(&(3, Effect::KeepCopy)));
+}
+
+#[test]
+fn a_failover_back_leaves_no_copy() {
+    let mut net = Net::cluster(3, 3);
+    for replica in [3, 0] {
+        net.ok(replica, "failover");
+        net.advance(1000);
+        assert!(net.nodes[replica].myself().is_master());
+    }
+    assert!(net.seen.iter().all(|(_, effect)| *effect != Effect::KeepCopy));
+}
