@@ -149,7 +149,7 @@ pub enum Effect {
     /// No replica replaces this master after its restart. It goes on with the data that it has loaded.
     ContinueAsMaster,
     /// This master goes on from data at this position, although other nodes of its shard may have much more. `None` after a
-    /// promotion with the recent data of a running master.
+    /// promotion with the recent data of a running master, or a restart with an AOF. [`crate::Cluster::overruled`] applies either way.
     Overrule(Option<Position>),
     /// Keep a copy of the data if a full synchronization replaces them: the new master lacks the writes of this node.
     KeepCopy,

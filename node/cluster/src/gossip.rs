@@ -138,9 +138,12 @@ impl Cluster {
                 Extension::ShardId(id) => shard = Some(*id),
                 Extension::Secret(text) => secret = Some(Box::new(*text)),
                 Extension::Forgotten(id, ttl_s) => self.forget_by_gossip(*id, *ttl_s, now),
-                Extension::Position(_) => {} // See `Heartbeat::position`.
+                Extension::Position(_) | Extension::Overruled(..) => {} // See below.
                 Extension::Unknown(..) => {} // Newer servers may send more extensions; they are not worth a log line.
             }
+        }
+        if self.myself().master == Some(sender) && self.nodes[sender].is_master() {
+            self.overruled_received(beat);
         }
         let Some(node) = self.nodes.get(sender) else { return };
         // A replica belongs to the shard of its master, whatever it announces: for a master without a shard ID (Redis

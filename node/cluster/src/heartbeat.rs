@@ -210,6 +210,7 @@ impl Cluster {
         }
         extensions.extend(self.bans.remaining_s(now).map(|(id, ttl_s)| Extension::Forgotten(id, ttl_s)));
         extensions.extend(self.announced_position().map(Extension::Position));
+        extensions.extend(self.overruled_extensions());
         extensions.push(Extension::ShardId(node.shard_id));
         extensions
     }

@@ -18,6 +18,8 @@ use crate::imports::Import;
 use crate::in_sync::InSync;
 use crate::node::{FLAG_NAMES, Flags, Node, NodeIndex};
 use crate::offers::Offer;
+use crate::overruled::Overruled;
+use crate::position::Position;
 use crate::random::Random;
 use crate::slot_set::{SlotSet, without};
 use crate::state::Cluster;
@@ -82,6 +84,7 @@ struct Parsed {
     once_granted: SlotSet,
     kept_open: SlotSet,
     predecessor: Option<(NodeId, u64)>,
+    overruled: Overruled,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
     offers: Vec<(NodeId, SlotSet)>,
@@ -140,6 +143,9 @@ impl Cluster {
         } else if let Some((id, epoch)) = self.predecessor.filter(|(id, _)| self.nodes.find(*id).is_some()) {
             let _ = write!(text, " predecessor {id}:{epoch}");
         }
+        text.extend(
+            self.overruled.iter().map(|(id, at)| format!(" overruled {id}:{}:{}", at.generation, at.offset)),
+        );
         let in_doubt: SlotSet = self
             .slots
             .not_claimed
@@ -299,6 +305,11 @@ impl Parsed {
                     let (id, epoch) = of_node()?;
                     self.predecessor = Some((id, number(epoch, name)?));
                 }
+                "overruled" => {
+                    let (id, position) = of_node()?;
+                    self.overruled
+                        .insert(id, Position::parse(&position.replace(':', " ")).ok_or_else(malformed)?);
+                }
                 _ => self.in_sync.read_variable(name, value).ok_or_else(malformed)?,
             }
         }
@@ -437,7 +448,7 @@ impl Parsed {
         if let Some(master) = cluster.myself().master {
             cluster.nodes[master].flags.set(Flags::LIGHT_HEADER, self.master_sends_setslot != 0);
         }
-        cluster.in_sync = self.in_sync;
+        (cluster.in_sync, cluster.overruled) = (self.in_sync, self.overruled);
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();

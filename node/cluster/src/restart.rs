@@ -80,6 +80,9 @@ impl Cluster {
     pub fn log_loaded(&mut self, is_synced: bool, now: u64) {
         (self.in_sync.is_whole, self.in_sync.has_loaded_aof) = (Some(is_synced), true);
         self.slots.offers.retain(|_, _| is_synced);
+        if self.myself().is_master() {
+            self.overrule(None);
+        }
         if !is_synced && self.holders_of_own_writes().iter().any(|holders| !holders.is_empty()) {
             // Any other replica may lack writes that the file has.
             self.snapshot_loaded(i64::MAX, now);
@@ -125,8 +128,7 @@ impl Cluster {
             self.nodes[self.me].has_unranked_data = false;
             if self.myself().serves_slots() {
                 self.effects.push_back(Effect::ContinueAsMaster);
-                let files = (!self.in_sync.has_loaded_aof).then_some(self.loaded_position);
-                self.effects.push_back(Effect::Overrule(files));
+                self.overrule((!self.in_sync.has_loaded_aof).then_some(self.loaded_position));
             }
             self.todo.update_state = true;
         }

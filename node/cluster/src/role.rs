@@ -288,7 +288,7 @@ impl Cluster {
         // With the offset 0, the position may be that of another shard.
         let files =
             if self.replication.offset == 0 { Position::default() } else { self.replication.position };
-        self.effects.push_back(Effect::Overrule(may_lack_writes.then_some(files)));
+        self.overrule(may_lack_writes.then_some(files));
         (self.promoted_at, self.was_absent) = (now, false);
         self.predecessor = Some((self.nodes[old_master].id, self.myself().config_epoch));
         self.slots.interrupt_migrations();

@@ -25,6 +25,7 @@ use crate::links::{LinkId, Links};
 use crate::manual_failover::ManualFailover;
 use crate::node::{Address, Flags, Node, NodeIndex};
 use crate::nodes::Nodes;
+use crate::overruled::Overruled;
 use crate::placement::RoleBalance;
 use crate::position::Position;
 use crate::publish::ProcessId;
@@ -122,6 +123,7 @@ pub struct Cluster {
     pub(crate) manual: ManualFailover,
     pub(crate) predecessor_paused_at: Option<i64>,
     pub(crate) unheard_win: Option<UnheardWin>,
+    pub(crate) overruled: Overruled,
     /// The master that this node has replaced, and the epoch of that failover, until that node is known as a replica.
     pub(crate) predecessor: Option<(NodeId, u64)>,
     /// Whether this node has restarted, stalled or been cut off since that failover.
@@ -219,6 +221,7 @@ impl Cluster {
             manual: ManualFailover::default(),
             predecessor_paused_at: None,
             unheard_win: None,
+            overruled: Overruled::new(),
             leaving: None,
             predecessor: None,
             was_absent: true,

@@ -90,8 +90,8 @@ fn a_replica_keeps_its_files_when_another_has_taken_over_with_older_ones() {
     assert_eq!(kept_value(&newer), "new");
 }
 
-#[test]
-fn a_master_keeps_its_keys_when_a_replica_that_lags_takes_over() {
+/// A master with the value "new", and its replica with "old".
+fn pair_with_lag() -> (Process, Process) {
     let (master, replica) = pair();
     set_save_points(master.port);
     expect(&mut master.connect_when_ok(), "SET a old;WAIT 1 0", ":1");
@@ -101,10 +101,36 @@ fn a_master_keeps_its_keys_when_a_replica_that_lags_takes_over() {
         replica.info("master_link_status") == "down"
             && replica.info("master_link_down_since_seconds").parse().is_ok_and(|seconds: i64| seconds > 2)
     });
+    (master, replica)
+}
+
+#[test]
+fn a_master_keeps_its_keys_when_a_replica_that_lags_takes_over() {
+    let (master, replica) = pair_with_lag();
     let order = "CONFIG SET repl-diskless-sync-delay 0;CLUSTER FAILOVER TAKEOVER";
     expect(&mut Client::connect(replica.port), order, "+OK");
     wait_until("it has synchronized", || master.log().contains("Finished with success"));
     assert_eq!(kept_value(&master), "new");
+}
+
+#[test]
+fn a_master_keeps_its_keys_once_if_such_a_replica_has_restarted_before_its_return() {
+    let (mut former, mut successor) = pair_with_lag();
+    assert_eq!(ask(former.port, "SAVE"), "OK");
+    former.kill();
+    expect(&mut Client::connect(successor.port), "CLUSTER FAILOVER TAKEOVER", "+OK");
+    let write = "CONFIG SET appendonly yes;SET b 1;WAITAOF 1 0 0";
+    expect(&mut successor.connect_when_ok(), write, "*[:1, :0]");
+    for _ in 0..2 {
+        successor.kill();
+        successor.restart(&[&["--appendonly", "yes"][..], &QUICK_SYNC].concat()).unwrap();
+        rejoin(&mut former);
+        assert_eq!(kept_value(&former), "new");
+        let stored = || fs::read_to_string(successor.folder.join("nodes.conf")).unwrap();
+        wait_until("the successor has noted that", || !stored().contains("overruled"));
+        assert_eq!(ask(former.port, "SAVE"), "OK");
+        former.kill();
+    }
 }
 
 #[test]

@@ -25,6 +25,7 @@ const CLIENT_TLS_PORT: u16 = 7;
 const ZONE: u16 = 8;
 /// Far from the numbers that Redis and Valkey may take next.
 const POSITION: u16 = 0x7000;
+const OVERRULED: u16 = 0x7001;
 const HEADER: usize = 8;
 
 /// A ping extension.
@@ -52,6 +53,8 @@ pub enum Extension<'a> {
     Secret(NodeId),
     /// The position of the snapshot with which a master has restarted, or of the data of a replica in a group. Only to Ringmaster.
     Position(Position),
+    /// A node of the sender's shard, and the position from which the shard has gone on without it. Only to Ringmaster.
+    Overruled(NodeId, Position),
     /// An unknown type and its data.
     Unknown(u16, &'a [u8]),
 }
@@ -77,6 +80,7 @@ impl<'a> Extension<'a> {
         let port = || Some(u16::from_be_bytes(data.get(..2)?.try_into().ok()?));
         let number = |at: usize| Some(u64::from_be_bytes(*data.get(at..)?.first_chunk()?));
         let id = || NodeId::from_bytes(data.get(..NODE_ID_LEN)?).ok();
+        let position = |at: usize| Some(Position { generation: number(at)?, offset: number(at + 8)? });
         Some(match kind {
             HOSTNAME => Extension::Hostname(string()?),
             HUMAN_NAME => Extension::HumanName(string()?),
@@ -91,7 +95,8 @@ impl<'a> Extension<'a> {
                 let remaining_s: [u8; 8] = data.get(NODE_ID_LEN..)?.try_into().ok()?;
                 Extension::Forgotten(id()?, u64::from_be_bytes(remaining_s))
             }
-            POSITION => Extension::Position(Position { generation: number(0)?, offset: number(8)? }),
+            POSITION => Extension::Position(position(0)?),
+            OVERRULED => Extension::Overruled(id()?, position(NODE_ID_LEN)?),
             _ => return None,
         })
     }
@@ -127,11 +132,10 @@ impl<'a> Extension<'a> {
                 out.extend_from_slice(secret.as_bytes());
                 CLIENT_IPV4
             }
-            Extension::Position(position) => {
-                out.extend_from_slice(
-                    [position.generation, position.offset].map(u64::to_be_bytes).as_flattened(),
-                );
-                POSITION
+            Extension::Position(position) => put_position(out, position, POSITION),
+            Extension::Overruled(id, position) => {
+                out.extend_from_slice(id.as_bytes());
+                put_position(out, position, OVERRULED)
             }
             Extension::Unknown(kind, data) => {
                 out.extend_from_slice(data);
@@ -151,6 +155,11 @@ fn put_text(out: &mut Vec<u8>, text: &str, kind: u16) -> u16 {
     kind
 }
 
+fn put_position(out: &mut Vec<u8>, position: &Position, kind: u16) -> u16 {
+    out.extend_from_slice([position.generation, position.offset].map(u64::to_be_bytes).as_flattened());
+    kind
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -164,6 +173,7 @@ mod tests {
             (SHARD_ID, &secret),
             (FORGOTTEN, &secret[..24]),
             (POSITION, &secret[..8]),
+            (OVERRULED, &secret),
         ];
         for (kind, data) in ids {
             let mut bytes = Vec::new();

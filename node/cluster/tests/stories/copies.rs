@@ -1,10 +1,10 @@
 //! After which changes of roles a node keeps a copy of the data that a full synchronization replaces.
 
-use cluster::{Config, Effect};
+use cluster::{Cluster, Config, Effect, Position, Random};
 
 use crate::candidacy::{MISHAPS, shards, time_to_promotion};
 use crate::failover::return_with_an_unheard_epoch;
-use crate::kit::Net;
+use crate::kit::{Net, config};
 
 /// Waits until node 3 is promoted. Returns whether it has the others keep their data.
 fn winner_overrules(net: &mut Net) -> bool {
@@ -38,6 +38,56 @@ fn a_winner_that_was_cut_off_long_before_the_failure_overrules() {
     net.kill(0);
     net.silent.clear();
     assert!(winner_overrules(&mut net));
+}
+
+/// Node 3 lags, and takes over from node 0, which stays down. Node 6 is the other replica, and has synchronized since.
+fn promote_lagging_replica() -> Net {
+    let mut net = Net::cluster(3, 4);
+    net.offsets.insert(0, 1000);
+    net.advance(1500);
+    net.kill(0);
+    net.ok(3, "failover force");
+    assert!(winner_overrules(&mut net));
+    let synchronized = [net.id(6)];
+    net.with(3, |node, now| node.review_overruled(&synchronized, now));
+    net.advance(1000);
+    net
+}
+
+#[test]
+fn a_node_stays_overruled_across_restarts_and_failovers_until_it_has_synchronized() {
+    let mut net = promote_lagging_replica();
+    let expected = [(net.id(0), Position { generation: 0, offset: 1 })].into();
+    for node in [3, 6] {
+        net.kill(node);
+        net.restart(node);
+        assert_eq!(*net.nodes[node].overruled(), expected, "{node}");
+        net.advance(3000);
+    }
+    net.ok(6, "failover");
+    net.advance(1000);
+    assert!(net.nodes[6].myself().is_master());
+    assert_eq!(*net.nodes[6].overruled(), expected);
+
+    net.with(6, |node, now| node.review_overruled(&Vec::from_iter(expected.into_keys()), now));
+    net.advance(100);
+    assert!([3, 6].iter().all(|node| !net.nodes[*node].nodes_conf().contains("overruled")));
+}
+
+#[test]
+fn a_forgotten_node_is_overruled_no_longer() {
+    let mut net = promote_lagging_replica();
+    net.ok(3, &format!("forget {}", net.id(0)));
+    net.with(3, |node, now| node.review_overruled(&[], now));
+    assert!(net.nodes[3].overruled().is_empty());
+}
+
+#[test]
+fn a_stored_list_of_overruled_nodes_loads() {
+    let text = include_str!("../../../../tests/regression/released/0.3.0/overruled/nodes.conf");
+    let node = Cluster::load(text, config(3), Random::from_number(1), Net::new(0).now).unwrap();
+    let entries = Vec::from_iter(node.overruled().iter().map(|(id, at)| format!("{id} {at}")));
+    assert_eq!(entries, ["71e8605be4aeec3cf81429c511c442c6c0fe8b84 1799562363725 51"]);
 }
 
 #[test]

@@ -148,7 +148,7 @@ impl Core {
             }
             Effect::BecomeReplicaOf { ip, port, full_sync, .. } => self.become_replica(ip, port, full_sync),
             Effect::ContinueAsMaster => self.replication.continue_as_master(&mut self.clients),
-            Effect::Overrule(files) => self.replication.overrule(Scope::Core, files),
+            Effect::Overrule(files) => self.replication.overrule_in(Scope::Core, files, &self.cluster),
             Effect::KeepCopy => self.replication.owe_copy(Scope::Core),
             Effect::HoldRepliesUntilSaved => self.node.hold_replies_until_saved(),
             Effect::BecomeMaster => {

@@ -182,8 +182,9 @@ fn advance(core: &mut Core, now: u64) {
 }
 
 fn review_replicas(core: &mut Core, now: u64) {
-    let Core { env, shared, group, .. } = core;
+    let Core { env, shared, group, replication, .. } = core;
     let Some(member) = &mut group.member else { return };
+    replication.review_overruled(Scope::Process, &mut member.cluster, now);
     let has_verdicts = shared.replication.with(|shared| {
         if member.leads() && member.cluster.config().synchronous {
             let (is_saved, last_acked) = (member.is_saved(), member.last_acked);
@@ -218,7 +219,10 @@ fn apply_effects(core: &mut Core) -> bool {
             Effect::Close { link } => core.node.close_link(link),
             Effect::PauseClients { .. } => member(core).hands_over = true,
             Effect::ResumeClients => member(core).hands_over = false,
-            Effect::Overrule(files) => core.replication.overrule(Scope::Process, files),
+            Effect::Overrule(files) => {
+                let Some(member) = &core.group.member else { continue };
+                core.replication.overrule_in(Scope::Process, files, &member.cluster);
+            }
             Effect::KeepCopy => core.replication.owe_copy(Scope::Process),
             // The role and the saves that replies wait for are read from the state. The rest concerns slots and siblings.
             _ => {}

@@ -18,7 +18,7 @@
 //! - `upstream`: the state of the link to the master.
 //! - `connect`: the steps of such a link, for a core and for the process. `core_link` takes them for a core.
 //! - `apply`: runs the master's commands.
-//! - `overruled`: keeps the files of a replica whose master has restarted from data that may be older.
+//! - `overruled`: keeps the files of a replica whose master has gone on from data that may be older.
 //!
 //! `role` switches between the two, and `cron` keeps the connections alive. The commands are in `handlers`, and the
 //! INFO fields in `info`.

@@ -5,7 +5,7 @@
 //! adds the position of its data to its FULLRESYNC reply. Unless that covers the data of the replica, the replica keeps a copy.
 
 use base::probe::{self, Mark};
-use cluster::Position;
+use cluster::{Cluster, Position};
 use replication::Id;
 use runtime::allocator;
 use runtime::log::warning;
@@ -29,6 +29,8 @@ const EXEMPT_MAX: usize = 1024;
 pub(super) struct Overruled {
     /// The position of the data from which it has gone on.
     files: Option<Position>,
+    /// The same for the nodes of its shard, which it may have from a predecessor or an earlier run.
+    nodes: cluster::Overruled,
     /// The replicas that have synchronized since. Any core may change those of the process, so their memory is counted on none.
     exempt: Vec<String>,
 }
@@ -40,7 +42,8 @@ fn identity(replica: &Replica) -> String {
 
 impl Overruled {
     fn files_for(&self, replica: &Replica) -> Option<Position> {
-        self.files.filter(|_| !self.exempt.contains(&identity(replica)))
+        let of_node = replica.node.and_then(|node| self.nodes.get(&node).copied());
+        of_node.or(self.files).filter(|_| !self.exempt.contains(&identity(replica)))
     }
 
     /// What follows the offset in the FULLRESYNC reply to `replica`.
@@ -61,8 +64,27 @@ impl Replication {
     /// Notes that this master goes on from `files`, or with `None` from data that need no such care.
     pub fn overrule(&mut self, scope: Scope, files: Option<Position>) {
         self.change(scope, |stream| {
-            allocator::uncounted(|| stream.overruled = Overruled { files, exempt: Vec::new() })
+            allocator::uncounted(|| stream.overruled = Overruled { files, ..Overruled::default() })
         });
+    }
+
+    /// The same for the master of a shard or a group, which has this `cluster` state.
+    pub fn overrule_in(&mut self, scope: Scope, files: Option<Position>, cluster: &Cluster) {
+        self.overrule(scope, files);
+        self.change(scope, |stream| {
+            allocator::uncounted(|| stream.overruled.nodes = cluster.overruled().clone())
+        });
+    }
+
+    /// Tells `cluster` which of the nodes that it has overruled have synchronized.
+    pub fn review_overruled(&self, scope: Scope, cluster: &mut Cluster, now: u64) {
+        if !cluster.overruled().is_empty() && cluster.myself().is_master() {
+            let mut synchronized = Vec::from_iter(cluster.overruled().keys().copied());
+            self.read(scope, |stream| {
+                synchronized.retain(|id| stream.overruled.exempt.contains(&id.to_string()))
+            });
+            cluster.review_overruled(&synchronized, now);
+        }
     }
 
     /// Notes that the master of this replica may lack its data.

@@ -342,7 +342,7 @@ fn a_member_keeps_its_aofs_if_it_was_down_when_its_master_restarted_without_pers
 }
 
 #[test]
-fn a_restarted_member_keeps_its_snapshot_when_one_that_lags_is_elected() {
+fn restarted_members_keep_their_snapshots_when_one_that_lags_is_elected() {
     let [mut master, mut newer, lagging] = three("--synchronous-replication no");
     master.expect("MSET a old b old;WAIT 2 0", ":2");
     lagging.process.freeze();
@@ -351,15 +351,37 @@ fn a_restarted_member_keeps_its_snapshot_when_one_that_lags_is_elected() {
         info.split(',').filter_map(|field| field.strip_prefix("lag=")?.parse().ok()).any(|lag: u64| lag > 2)
     });
     master.expect("CLIENT KILL TYPE replica;MSET a new b new;WAIT 1 0", ":1");
-    newer.order("SAVE", "+OK");
-    [&mut newer, &mut master].iter_mut().for_each(|member| member.process.kill());
-    newer.process.restart(&["--masterauth", "word", "--save", "3600 1"]).unwrap();
+    for member in [&mut newer, &mut master] {
+        member.order("SAVE", "+OK");
+        member.process.kill();
+    }
+    let rejoin = |member: &mut Member| {
+        member.process.restart(&["--masterauth", "word", "--save", "3600 1"]).unwrap();
+        login(member.process.port);
+    };
+    let assert_copy = |member: &Member| {
+        member.await_log("The previous data is kept as");
+        let [copy] = &kept(member.state_file().parent().unwrap())[..] else {
+            panic!("{}", member.process.log())
+        };
+        assert!(fs::read(copy).unwrap().windows(3).any(|bytes| bytes == b"new"));
+    };
+    rejoin(&mut newer);
     lagging.process.thaw();
     lagging.order("CONFIG SET cluster-node-timeout 3000", "+OK");
     lagging.await_lead();
-    newer.await_log("The previous data is kept as");
-    let [copy] = &kept(newer.state_file().parent().unwrap())[..] else { panic!("{}", newer.process.log()) };
-    assert!(fs::read(copy).unwrap().windows(3).any(|bytes| bytes == b"new"));
+    assert_copy(&newer);
+
+    // The first master returns only after another failover.
+    lagging.order("CONFIG SET cluster-node-timeout 15000", "+OK");
+    lagging.await_info(&["ready=1"]);
+    newer.order("GROUP FAILOVER", "+OK");
+    newer.await_lead();
+    rejoin(&mut master);
+    assert_copy(&master);
+    wait_until("no member is left to tell", || {
+        !fs::read_to_string(newer.state_file()).unwrap().contains("overruled")
+    });
 }
 
 #[test]

@@ -1,0 +1,85 @@
+//! The nodes of this shard that may have newer data than its master went on with, until they have synchronized.
+//!
+//! The master tells each of them in its FULLRESYNC reply, so that it keeps a copy. Such a node can be down for long, and the
+//! master may restart or be replaced meanwhile. So the list is in `nodes.conf`, and replicas get it with each heartbeat.
+
+use std::collections::BTreeMap;
+
+use base::NodeId;
+
+use crate::effects::Effect;
+use crate::group::Contribution;
+use crate::node::Node;
+use crate::position::Position;
+use crate::state::Cluster;
+use crate::wire::{Extension, Heartbeat};
+
+/// For each such node, the position from which the shard went on without it.
+pub type Overruled = BTreeMap<NodeId, Position>;
+
+impl Cluster {
+    /// Goes on as the master: from data at the position `files` if other nodes may have much more, or else with `None`.
+    pub(crate) fn overrule(&mut self, files: Option<Position>) {
+        if let Some(files) = files {
+            for id in Vec::from_iter(self.nodes().filter(|node| self.can_keep_copy(node)).map(|node| node.id))
+            {
+                self.overruled.entry(id).or_insert(files);
+                self.save_later(true);
+            }
+        }
+        self.forget_overruled(&[]);
+        self.effects.push_back(Effect::Overrule(files));
+    }
+
+    fn can_keep_copy(&self, node: &Node) -> bool {
+        let is_mate = !node.is_myself() && node.shard_id == self.myself().shard_id;
+        is_mate && node.may_be_ringmaster() && self.contribution_of(node) != Some(Contribution::Vote)
+    }
+
+    /// The nodes that have not synchronized since they were overruled.
+    pub fn overruled(&self) -> &Overruled {
+        &self.overruled
+    }
+
+    /// On a master: forgets the nodes that have `synchronized`, and those that have left the shard.
+    pub fn review_overruled(&mut self, synchronized: &[NodeId], now: u64) {
+        let before = self.overruled.len();
+        self.forget_overruled(synchronized);
+        if self.overruled.len() < before {
+            self.todo.announce = true;
+            self.finish(now);
+        }
+    }
+
+    fn forget_overruled(&mut self, synchronized: &[NodeId]) {
+        let mut left = self.overruled.clone();
+        left.retain(|id, _| {
+            !synchronized.contains(id) && self.find_node(*id).is_some_and(|node| self.can_keep_copy(node))
+        });
+        self.set_overruled(left);
+    }
+
+    fn set_overruled(&mut self, overruled: Overruled) {
+        if overruled != self.overruled {
+            self.overruled = overruled;
+            self.save_later(false);
+        }
+    }
+
+    /// The list for a heartbeat. Redis and Valkey would log a warning for each.
+    pub(crate) fn overruled_extensions(&self) -> impl Iterator<Item = Extension<'_>> {
+        let is_sent = !self.overruled.is_empty()
+            && self.myself().is_master()
+            && self.nodes().all(Node::may_be_ringmaster);
+        self.overruled.iter().filter(move |_| is_sent).map(|(id, files)| Extension::Overruled(*id, *files))
+    }
+
+    /// Takes the list in a heartbeat of this replica's master.
+    pub(crate) fn overruled_received(&mut self, beat: &Heartbeat) {
+        let entries = beat.extensions.iter().filter_map(|extension| match extension {
+            Extension::Overruled(id, files) => Some((*id, *files)),
+            _ => None,
+        });
+        self.set_overruled(entries.collect());
+    }
+}
