@@ -27,7 +27,7 @@ impl Cluster {
                 self.save_later(true);
             }
         }
-        self.forget_overruled(&[]);
+        self.review_overruled();
         self.effects.push_back(Effect::Overrule(files));
     }
 
@@ -41,28 +41,28 @@ impl Cluster {
         &self.overruled
     }
 
-    /// On a master: forgets the nodes that have `synchronized`, and those that have left the shard.
-    pub fn review_overruled(&mut self, synchronized: &[NodeId], now: u64) {
-        let before = self.overruled.len();
-        self.forget_overruled(synchronized);
-        if self.overruled.len() < before {
-            self.todo.announce = true;
-            self.finish(now);
+    /// Notes that the overruled node `id` has the data of this master.
+    pub fn overruled_node_synchronized(&mut self, id: NodeId, now: u64) {
+        self.overruled.remove(&id);
+        self.save_later(true);
+        self.todo.announce = true;
+        self.finish(now);
+    }
+
+    /// Forgets those that have left the shard. Called once a second.
+    pub(crate) fn review_overruled(&mut self) {
+        if self.myself().is_master() {
+            let mut left = self.overruled.clone();
+            left.retain(|id, _| self.find_node(*id).is_some_and(|node| self.can_keep_copy(node)));
+            self.set_overruled(left);
         }
     }
 
-    fn forget_overruled(&mut self, synchronized: &[NodeId]) {
-        let mut left = self.overruled.clone();
-        left.retain(|id, _| {
-            !synchronized.contains(id) && self.find_node(*id).is_some_and(|node| self.can_keep_copy(node))
-        });
-        self.set_overruled(left);
-    }
-
+    /// An entry that outlived a restart would cause a needless copy.
     fn set_overruled(&mut self, overruled: Overruled) {
         if overruled != self.overruled {
             self.overruled = overruled;
-            self.save_later(false);
+            self.save_later(true);
         }
     }
 

@@ -73,6 +73,7 @@ impl Cluster {
             if self.config.warns_of_placement {
                 self.check_placement();
             }
+            self.review_overruled();
             self.call_lost_nodes(now);
             self.close_unproven_links(now);
             self.migrate_replica(now);

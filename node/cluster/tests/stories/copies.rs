@@ -48,8 +48,8 @@ fn promote_lagging_replica() -> Net {
     net.kill(0);
     net.ok(3, "failover force");
     assert!(winner_overrules(&mut net));
-    let synchronized = [net.id(6)];
-    net.with(3, |node, now| node.review_overruled(&synchronized, now));
+    let id = net.id(6);
+    net.with(3, |node, now| node.overruled_node_synchronized(id, now));
     net.advance(1000);
     net
 }
@@ -69,7 +69,8 @@ fn a_node_stays_overruled_across_restarts_and_failovers_until_it_has_synchronize
     assert!(net.nodes[6].myself().is_master());
     assert_eq!(*net.nodes[6].overruled(), expected);
 
-    net.with(6, |node, now| node.review_overruled(&Vec::from_iter(expected.into_keys()), now));
+    let id = net.id(0);
+    net.with(6, |node, now| node.overruled_node_synchronized(id, now));
     net.advance(100);
     assert!([3, 6].iter().all(|node| !net.nodes[*node].nodes_conf().contains("overruled")));
 }
@@ -78,8 +79,8 @@ fn a_node_stays_overruled_across_restarts_and_failovers_until_it_has_synchronize
 fn a_forgotten_node_is_overruled_no_longer() {
     let mut net = promote_lagging_replica();
     net.ok(3, &format!("forget {}", net.id(0)));
-    net.with(3, |node, now| node.review_overruled(&[], now));
-    assert!(net.nodes[3].overruled().is_empty());
+    net.advance(2000);
+    assert!([3, 6].iter().all(|node| net.nodes[*node].overruled().is_empty()));
 }
 
 #[test]

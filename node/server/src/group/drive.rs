@@ -184,7 +184,7 @@ fn advance(core: &mut Core, now: u64) {
 fn review_replicas(core: &mut Core, now: u64) {
     let Core { env, shared, group, replication, .. } = core;
     let Some(member) = &mut group.member else { return };
-    replication.review_overruled(Scope::Process, &mut member.cluster, now);
+    replication.report_synchronized(Scope::Process, &mut member.cluster, now);
     let has_verdicts = shared.replication.with(|shared| {
         if member.leads() && member.cluster.config().synchronous {
             let (is_saved, last_acked) = (member.is_saved(), member.last_acked);

@@ -163,7 +163,7 @@ pub(super) fn hear_replica(core: &mut Core, client: &Client, args: &Args<'_>) ->
     if core.replication.change(scope, |stream| stream.run_request(client.id(), args, now_ms))? {
         core.replication.count_good_replicas(&core.env);
     }
-    core.replication.review_overruled(Scope::Core, &mut core.cluster, core.env.bus_now());
+    core.replication.report_synchronized(Scope::Core, &mut core.cluster, core.env.bus_now());
     if scope == Scope::Process {
         let process = &core.replication.process;
         let waiting = process.with(|shared| Cores::from_iter(shared.take_waiting_cores(core.env.bus_now())));

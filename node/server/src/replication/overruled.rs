@@ -77,13 +77,12 @@ impl Replication {
     }
 
     /// Tells `cluster` which of the nodes that it has overruled have synchronized.
-    pub fn review_overruled(&self, scope: Scope, cluster: &mut Cluster, now: u64) {
-        if !cluster.overruled().is_empty() && cluster.myself().is_master() {
-            let mut synchronized = Vec::from_iter(cluster.overruled().keys().copied());
-            self.read(scope, |stream| {
-                synchronized.retain(|id| stream.overruled.exempt.contains(&id.to_string()))
-            });
-            cluster.review_overruled(&synchronized, now);
+    pub fn report_synchronized(&self, scope: Scope, cluster: &mut Cluster, now: u64) {
+        for id in Vec::from_iter(cluster.overruled().keys().copied().filter(|_| cluster.myself().is_master()))
+        {
+            if self.read(scope, |stream| stream.overruled.exempt.contains(&id.to_string())) {
+                cluster.overruled_node_synchronized(id, now);
+            }
         }
     }
 
