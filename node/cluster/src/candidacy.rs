@@ -125,7 +125,7 @@ impl Cluster {
         may_return && !candidate.is_ringmaster && candidate.offset < master.offset
     }
 
-    /// Whether this replica, which replaces `master` now, may lack more of its writes than any failover can lose.
+    /// Whether this replica, which replaces `master` now, may lack more than the last second of its writes.
     pub(crate) fn may_be_far_behind(&self, master: NodeIndex, now: u64) -> bool {
         let is_chosen = self.manual.can_start(now) && !self.manual.is_forced;
         // If the failover comes late, the master may have been silent for this replica alone.

@@ -138,7 +138,7 @@ impl Cluster {
                 Extension::ShardId(id) => shard = Some(*id),
                 Extension::Secret(text) => secret = Some(Box::new(*text)),
                 Extension::Forgotten(id, ttl_s) => self.forget_by_gossip(*id, *ttl_s, now),
-                Extension::Position(_) | Extension::Overruled(..) => {} // See below.
+                Extension::Position(_) | Extension::Overruled(..) => {} // See `position` and `overruled`.
                 Extension::Unknown(..) => {} // Newer servers may send more extensions; they are not worth a log line.
             }
         }

@@ -58,7 +58,7 @@ impl Cluster {
         }
     }
 
-    /// An entry that outlived a restart would cause a needless copy.
+    /// Saves at once, because an outdated entry in the file would cause a needless copy after a restart.
     fn set_overruled(&mut self, overruled: Overruled) {
         if overruled != self.overruled {
             self.overruled = overruled;
@@ -66,7 +66,7 @@ impl Cluster {
         }
     }
 
-    /// The list for a heartbeat. Redis and Valkey would log a warning for each.
+    /// The list for a heartbeat. It is empty in a cluster with Redis or Valkey, which warn of unknown extensions.
     pub(crate) fn overruled_extensions(&self) -> impl Iterator<Item = Extension<'_>> {
         let is_sent = !self.overruled.is_empty()
             && self.myself().is_master()
