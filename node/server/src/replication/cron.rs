@@ -22,7 +22,8 @@ pub fn cron(core: &mut Core) {
         reconnect(core);
     }
     let period_s = u64::from(core.env.config().replication.repl_ping_replica_period);
-    let is_ping_due = core.replication.seconds.is_multiple_of(period_s);
+    // The first call can come a while after the start, when a replica is there already.
+    let is_ping_due = core.replication.seconds > 0 && core.replication.seconds.is_multiple_of(period_s);
     core.replication.seconds += 1;
     for &scope in core.replication.scopes() {
         ping_replicas(core, scope, is_ping_due);
