@@ -113,13 +113,13 @@ fn the_shares_of_wide_transactions_do_not_all_name_each_other() {
     let logs = String::from_iter((0..16).map(|core| pair.log(core)));
     let bytes: usize = logs.lines().filter(|line| line.starts_with("#A")).map(str::len).sum();
     assert!(bytes < 40 * 16 * 14, "{bytes}");
-    // Some mark still shows that each share was written.
-    pair.cut_at(5, "v38");
+    // Some mark still shows that each share was written, once its core has had a turn to settle it.
+    pair.cut_at(5, "v35");
     assert_names(&pair.refusal(&[]), &["Core 5", "truncated or older"]);
     pair.reboot();
     pair.restart(&[]);
     wait_until("all cores serve", || count(&pair, &keys) == ":200");
-    assert_eq!(pair.ask(&format!("MGET {}", keys.join(" "))).matches("v37").count(), 200);
+    assert_eq!(pair.ask(&format!("MGET {}", keys.join(" "))).matches("v34").count(), 200);
 }
 
 #[test]

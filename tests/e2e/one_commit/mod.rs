@@ -68,7 +68,7 @@ impl Pair {
         assert!(!more.is_empty() || self.ctl(&["check"]).is_err());
         // It may answer PING before a core has come to the damage.
         if self.process.restart(more).is_ok() {
-            assert!(!self.process.wait_for_end());
+            assert!(!self.process.wait_for_end() && !kit::answers(self.process.port), "it has started");
         }
         assert!(before == data_files(&self.process.folder), "{}", self.process.log());
         // Another core may still log its progress while this one ends the process.
