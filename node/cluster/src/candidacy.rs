@@ -34,6 +34,8 @@ impl Cluster {
         self.has_live_data |= self.myself().is_replica() && replication.master_last_seen != 0;
         if !replication.link_up {
             self.doubt_pause();
+        } else if !was_up {
+            self.forget_own_overruling();
         }
         if replication.left_behind {
             self.progress = Progress::default();

@@ -448,7 +448,8 @@ impl Parsed {
         if let Some(master) = cluster.myself().master {
             cluster.nodes[master].flags.set(Flags::LIGHT_HEADER, self.master_sends_setslot != 0);
         }
-        (cluster.in_sync, cluster.overruled) = (self.in_sync, self.overruled);
+        cluster.in_sync = self.in_sync;
+        cluster.restore_overruled(self.overruled);
         cluster.last_vote_epoch = self.epochs.1;
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();

@@ -2,6 +2,8 @@
 //!
 //! The master tells each of them in its FULLRESYNC reply, so that it keeps a copy. Such a node can be down for long, and the
 //! master may restart or be replaced meanwhile. So the list is in `nodes.conf`, and replicas get it with each heartbeat.
+//!
+//! A node is in its own list only if its master does not know that it overrules it.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +51,27 @@ impl Cluster {
         self.finish(now);
     }
 
+    /// Notes that the new master of this node lacks its writes.
+    pub(crate) fn overrule_myself(&mut self) {
+        self.overruled.insert(self.my_id(), Position::default());
+        self.effects.push_back(Effect::KeepCopy);
+    }
+
+    /// Called when this replica has begun to receive the stream of its master.
+    pub(crate) fn forget_own_overruling(&mut self) {
+        if self.overruled.remove(&self.my_id()).is_some() {
+            self.save_later(false);
+        }
+    }
+
+    /// Takes the list in `nodes.conf`.
+    pub(crate) fn restore_overruled(&mut self, overruled: Overruled) {
+        self.overruled = overruled;
+        if self.overruled.contains_key(&self.my_id()) {
+            self.overrule_myself();
+        }
+    }
+
     /// Forgets those that have left the shard. Called once a second.
     pub(crate) fn review_overruled(&mut self) {
         if self.myself().is_master() {
@@ -76,10 +99,11 @@ impl Cluster {
 
     /// Takes the list in a heartbeat of this replica's master.
     pub(crate) fn overruled_received(&mut self, beat: &Heartbeat) {
-        let entries = beat.extensions.iter().filter_map(|extension| match extension {
-            Extension::Overruled(id, files) => Some((*id, *files)),
+        let me = self.my_id();
+        let others = beat.extensions.iter().filter_map(|extension| match extension {
+            Extension::Overruled(id, files) if *id != me => Some((*id, *files)),
             _ => None,
         });
-        self.set_overruled(entries.collect());
+        self.set_overruled(others.chain(self.overruled.get(&me).map(|files| (me, *files))).collect());
     }
 }

@@ -231,7 +231,7 @@ impl Cluster {
         // It has never followed this node, so it lacks all writes since the promotion. An unheard winner has acknowledged none.
         if is_predecessor && self.unheard_win.is_none() {
             probe::mark(Mark::PredecessorReplacesSuccessor);
-            self.effects.push_back(Effect::KeepCopy);
+            self.overrule_myself();
         }
         self.had_data_at = if has_made_way { self.clock } else { 0 };
         self.has_live_data &= !full_sync;

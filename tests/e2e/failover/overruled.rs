@@ -133,8 +133,8 @@ fn a_master_keeps_its_keys_once_if_such_a_replica_has_restarted_before_its_retur
     }
 }
 
-#[test]
-fn a_master_keeps_its_keys_when_its_predecessor_returns_with_a_greater_epoch() {
+/// A master that will take its role back, and its successor, which is down and has newer data.
+fn predecessor_with_greater_epoch() -> (Process, Process) {
     let (mut former, mut successor) = pair();
     let write = "CONFIG SET appendonly yes;SET a old;WAIT 1 0;WAITAOF 1 0 0";
     expect(&mut former.connect_when_ok(), write, "*[:1, :0]");
@@ -148,8 +148,28 @@ fn a_master_keeps_its_keys_when_its_predecessor_returns_with_a_greater_epoch() {
     fs::write(path, text).unwrap();
     former.restart(&["--appendonly", "yes"]).unwrap();
     expect(&mut former.connect_when_ok(), "GET a", "old");
+    (former, successor)
+}
+
+#[test]
+fn a_master_keeps_its_keys_when_its_predecessor_returns_with_a_greater_epoch() {
+    let (_former, mut successor) = predecessor_with_greater_epoch();
     rejoin(&mut successor);
     assert_eq!(kept_value(&successor), "new");
+}
+
+#[test]
+fn it_does_so_even_if_it_restarts_between_its_demotion_and_the_synchronization() {
+    let (former, mut successor) = predecessor_with_greater_epoch();
+    assert_eq!(ask(former.port, "ACL SETUSER default -psync -sync"), "OK");
+    successor.restart(&SAVE_POINTS).unwrap();
+    wait_until("it is a replica", || !is_master(successor.port));
+    successor.kill();
+    assert_eq!(ask(former.port, "ACL SETUSER default +@all"), "OK");
+    rejoin(&mut successor);
+    assert_eq!(kept_value(&successor), "new");
+    let state = successor.folder.join("nodes.conf");
+    wait_until("no further copy is due", || !fs::read_to_string(&state).unwrap().contains("overruled"));
 }
 
 /// A process with one core, and the port of its ingress.

@@ -117,9 +117,20 @@ fn an_ordinary_failover_leaves_no_copy() {
 fn a_master_keeps_a_copy_if_its_predecessor_replaces_it_without_having_followed_it() {
     let mut net = return_with_an_unheard_epoch(0, 1, Net::kill);
     net.advance(6000);
-    net.restart(3);
+    net.unlinked.insert(3);
+    let keeps_copy_after_restart = |net: &mut Net| {
+        net.kill(3);
+        net.seen.clear();
+        net.restart(3);
+        net.advance(1500);
+        assert!(net.nodes[3].myself().is_replica());
+        net.seen.contains(&(3, Effect::KeepCopy))
+    };
+    assert!(keeps_copy_after_restart(&mut net));
+    assert!(keeps_copy_after_restart(&mut net), "it has not synchronized yet");
+    net.unlinked.clear();
     net.advance(500);
-    assert!(net.nodes[3].myself().is_replica() && net.seen.contains(&(3, Effect::KeepCopy)));
+    assert!(!keeps_copy_after_restart(&mut net));
 }
 
 #[test]

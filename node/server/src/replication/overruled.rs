@@ -26,7 +26,7 @@ const EXEMPT_MAX: usize = 1024;
 
 /// What a master knows about the copies that it may replace with older data.
 #[derive(Default)]
-pub(super) struct Overruled {
+pub(super) struct Overruling {
     /// The position of the data from which it has gone on.
     files: Option<Position>,
     /// The same for the nodes of its shard, which it may have from a predecessor or an earlier run.
@@ -40,7 +40,7 @@ fn identity(replica: &Replica) -> String {
     replica.node.map_or_else(|| format!("{} {:?}", replica.name(), replica.process), |node| node.to_string())
 }
 
-impl Overruled {
+impl Overruling {
     fn files_for(&self, replica: &Replica) -> Option<Position> {
         let of_node = replica.node.and_then(|node| self.nodes.get(&node).copied());
         of_node.or(self.files).filter(|_| !self.exempt.contains(&identity(replica)))
@@ -64,7 +64,7 @@ impl Replication {
     /// Notes that this master goes on from `files`, or with `None` from data that need no such care.
     pub fn overrule(&mut self, scope: Scope, files: Option<Position>) {
         self.change(scope, |stream| {
-            allocator::uncounted(|| stream.overruled = Overruled { files, ..Overruled::default() })
+            allocator::uncounted(|| stream.overruled = Overruling { files, ..Overruling::default() })
         });
     }
 

@@ -8,7 +8,7 @@ use runtime::{allocator, clock};
 use store::DbIndex;
 
 use crate::propagation::batch::{DatabaseSpan, MULTI, select};
-use crate::replication::overruled::Overruled;
+use crate::replication::overruled::Overruling;
 use crate::replication::replicas::Replicas;
 use crate::replication::{Replication, Scope, random_id};
 
@@ -48,7 +48,7 @@ pub struct Stream {
     /// Since when it has had no replicas, steady ms.
     without_replicas_since_ms: u64,
     pub(super) sync_counts: SyncCounts,
-    pub(super) overruled: Overruled,
+    pub(super) overruled: Overruling,
     /// A master may have older data than this replica. That still holds if another one comes before the copy is made.
     pub(super) owes_copy: bool,
 }
@@ -67,7 +67,7 @@ impl Stream {
             replicas: Replicas::default(),
             without_replicas_since_ms: now_ms,
             sync_counts: SyncCounts::default(),
-            overruled: Overruled::default(),
+            overruled: Overruling::default(),
             owes_copy: false,
         }
     }
