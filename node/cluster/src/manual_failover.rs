@@ -53,6 +53,8 @@ pub(crate) struct ManualFailover {
     pub(crate) replica: Option<NodeIndex>,
     /// On the master: whether clients are paused.
     pub(crate) paused: bool,
+    /// On the master: whether it has restarted during the pause, so that its data may be of any age.
+    pub(crate) has_restarted: bool,
     /// On the master: whether the only request was one for the balance.
     is_optional: bool,
     /// On the master: its pings to the voters since the timeout.
@@ -212,8 +214,37 @@ impl Cluster {
         (self.manual.replica, self.manual.inquiry) = (Some(sender), Inquiry::default());
         self.manual.is_cut_off = false;
         self.effects.push_back(Effect::PauseClients { until: None });
+        self.save_pause();
         let label = self.nodes[sender].label();
         self.log_routine(format!("Manual failover requested by replica {label}."));
+    }
+
+    /// The replica for which the pause must outlast a restart, because it may still win, or have won unheard. With an
+    /// in-sync set, a master confirms nothing without that replica anyway.
+    pub(crate) fn paused_for(&self) -> Option<NodeId> {
+        self.manual.replica.filter(|_| !self.has_in_sync_set()).map(|replica| self.nodes[replica].id)
+    }
+
+    /// Nothing waits for the disk: a failover must still be able to replace a master that cannot write.
+    fn save_pause(&mut self) {
+        if self.paused_for().is_some() {
+            self.save_later(false);
+        }
+    }
+
+    /// Goes on with the pause for `replica` that `nodes.conf` tells of.
+    pub(crate) fn restore_pause(&mut self, replica: NodeId, now: u64) {
+        let Some(index) = self.nodes.find(replica).filter(|_| self.myself().is_master()) else { return };
+        let (end, label) = (now + self.config.manual_failover_timeout, self.nodes[index].label());
+        self.manual = ManualFailover {
+            end,
+            replica: Some(index),
+            paused: true,
+            has_restarted: true,
+            ..Default::default()
+        };
+        self.effects.push_back(Effect::PauseClients { until: None });
+        self.log_routine(format!("Writes stay paused for the manual failover to replica {label}."));
     }
 
     /// Whether this node takes part in a manual failover.
@@ -335,6 +366,7 @@ impl Cluster {
     pub(crate) fn reset_manual_failover(&mut self) {
         if self.manual.replica.is_some() {
             self.effects.push_back(Effect::ResumeClients);
+            self.save_pause();
         }
         self.manual = ManualFailover::default();
     }

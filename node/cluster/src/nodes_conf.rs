@@ -84,6 +84,7 @@ struct Parsed {
     once_granted: SlotSet,
     kept_open: SlotSet,
     predecessor: Option<(NodeId, u64)>,
+    paused_for: Option<NodeId>,
     overruled: Overruled,
     in_sync: InSync,
     recent_imports: Vec<(NodeId, SlotSet)>,
@@ -143,6 +144,7 @@ impl Cluster {
         } else if let Some((id, epoch)) = self.predecessor.filter(|(id, _)| self.nodes.find(*id).is_some()) {
             let _ = write!(text, " predecessor {id}:{epoch}");
         }
+        text.extend(self.paused_for().map(|id| format!(" pausedFor {id}")));
         text.extend(
             self.overruled.iter().map(|(id, at)| format!(" overruled {id}:{}:{}", at.generation, at.offset)),
         );
@@ -288,6 +290,7 @@ impl Parsed {
                 "standsin" => self.stands_in = number(value, name)?,
                 "mastersendssetslot" => self.master_sends_setslot = number(value, name)?,
                 "removedseed" => self.removed_seeds.push(value.to_owned()),
+                "pausedfor" => self.paused_for = Some(node_id(value)?),
                 "slotsindoubt" => self.in_doubt = read_slot_list(value)?,
                 "slotswithoutkeys" => self.without_keys = read_slot_list(value)?,
                 "slotsgivenup" => self.given_up = read_slot_list(value)?,
@@ -454,6 +457,7 @@ impl Parsed {
         cluster.current_epoch = self.epochs.0;
         cluster.current_epoch = cluster.max_epoch();
         cluster.log_notice(format!("Node configuration loaded, I'm {myself}"));
+        self.paused_for.into_iter().for_each(|replica| cluster.restore_pause(replica, now));
         cluster.stored_address = cluster.myself().address.clone();
         cluster.update_myself();
         Ok(cluster)

@@ -226,8 +226,8 @@ impl Cluster {
         }
         // It can return with an epoch that it took just before it failed. After a restart, these data may be of any age.
         let is_predecessor = self.predecessor.take().is_some_and(|(id, _)| id == self.nodes[master].id);
-        let has_made_way =
-            (self.manual.replica == Some(master) || is_predecessor && self.promoted_at != 0) && !full_sync;
+        let has_paused = self.manual.replica == Some(master) && !self.manual.has_restarted;
+        let has_made_way = (has_paused || is_predecessor && self.promoted_at != 0) && !full_sync;
         // It has never followed this node, so it lacks all writes since the promotion. An unheard winner has acknowledged none.
         if is_predecessor && self.unheard_win.is_none() {
             probe::mark(Mark::PredecessorReplacesSuccessor);

@@ -3,6 +3,7 @@
 use kit::{Client, wait_until};
 
 use super::{Trio, ask, is_master, pair};
+use crate::one_server::expect;
 
 #[test]
 fn all_shards_at_once_there_and_back() {
@@ -37,4 +38,24 @@ fn blocked_clients_are_redirected_once_and_readers_stay() {
     assert!(matches!(waits.read(), Some(kit::Value::Integer(0 | 1))));
     assert_eq!(ask(replica.port, "XADD {a}s 1-1 field value"), "1-1");
     assert!(stays.read().expect("a reply").to_string().contains("value"));
+}
+
+#[test]
+fn a_master_that_is_killed_during_the_election_takes_no_writes_after_its_restart() {
+    let (mut master, replica) = pair();
+    let patience = "CONFIG SET cluster-manual-failover-timeout 60000";
+    expect(&mut master.connect_when_ok(), "CONFIG SET appendonly yes;SET a old;WAITAOF 1 0 0", "*[:1, :0]");
+    assert_eq!([ask(master.port, patience), ask(replica.port, patience)], ["OK"; 2]);
+    // It is the only voter, and now ignores the requests for its vote.
+    assert_eq!(ask(master.port, "DEBUG DROP-CLUSTER-PACKET-FILTER 5"), "OK");
+    assert_eq!(ask(replica.port, "CLUSTER FAILOVER"), "OK");
+    wait_until("the election begins", || replica.log().contains("manual failover can start"));
+    replica.freeze();
+    master.kill();
+    master.restart(&["--cluster-manual-failover-timeout", "60000", "--appendonly", "yes"]).unwrap();
+    let mut writer = master.connect_when_ok();
+    assert_eq!(writer.line("GET a").text(), "old");
+    writer.send(b"SET a new\r\n");
+    replica.thaw();
+    assert_eq!(writer.read().expect("a reply").text(), format!("MOVED 15495 127.0.0.1:{}", replica.port));
 }

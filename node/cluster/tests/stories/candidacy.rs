@@ -302,6 +302,11 @@ fn a_late_answer_to_a_shutdown_does_not_end_the_wait_of_a_restarted_master() {
     assert!(net.nodes[0].may_be_stale());
 }
 
+/// Restarts node 0 like a master that has not stored its pause: that of another server, or one that has lost power.
+fn restart_unpaused(net: &mut Net) {
+    net.restart_from(0, &net.nodes[0].nodes_conf().replace("pausedFor", "unknown"));
+}
+
 #[test]
 fn a_manual_failover_does_not_go_on_when_a_restart_has_ended_the_pause() {
     let mut net = shards(|_| {});
@@ -310,7 +315,7 @@ fn a_manual_failover_does_not_go_on_when_a_restart_has_ended_the_pause() {
     net.advance(200);
     net.left_behind.insert(3);
     net.kill(0);
-    net.restart(0);
+    restart_unpaused(&mut net);
     net.advance(200);
     net.left_behind.clear();
     net.offsets.insert(3, 100);
@@ -331,7 +336,7 @@ fn a_restart_of_the_master_ends_a_manual_election_unless_that_is_forced() {
         }
         net.left_behind.insert(3);
         net.kill(0);
-        net.restart(0);
+        restart_unpaused(&mut net);
         net.advance(200);
         net.silent.clear();
         net.advance(3000);

@@ -277,9 +277,14 @@ impl Net {
 
     /// Starts a killed process again, with its `nodes.conf`.
     pub fn restart(&mut self, i: usize) {
-        let (text, config) = (self.nodes[i].nodes_conf(), self.nodes[i].config().clone());
+        self.restart_from(i, &self.nodes[i].nodes_conf());
+    }
+
+    /// The same with another version of that file.
+    pub fn restart_from(&mut self, i: usize, text: &str) {
+        let config = self.nodes[i].config().clone();
         self.nodes[i] =
-            Cluster::load(&text, config, Random::from_number(self.now + i as u64), self.now).unwrap();
+            Cluster::load(text, config, Random::from_number(self.now + i as u64), self.now).unwrap();
         self.dead.remove(&i);
     }
 

@@ -160,6 +160,39 @@ fn nor_one_that_was_cut_off() {
     }
 }
 
+#[test]
+fn nor_one_that_has_restarted() {
+    let mut net = unheard_win();
+    net.kill(0);
+    net.seen.clear();
+    net.restart(0);
+    assert_winner_is_outbid(net, "a restart");
+}
+
+#[test]
+fn a_master_that_restarts_takes_no_writes_while_its_replica_may_still_win() {
+    let mut net = Net::cluster(3, 3);
+    net.silent.extend([1, 2]);
+    order(&mut net, &[3], FailoverMode::Graceful);
+    net.kill(0);
+    net.seen.clear();
+    net.restart(0);
+    net.silent.clear();
+    until(&mut net, "the win", 5000, |net| {
+        assert!(!takes_writes(net) || net.nodes[0].myself().is_replica());
+        net.nodes[0].myself().is_replica()
+    });
+    assert!(!net.nodes[0].nodes_conf().contains("pausedFor"));
+}
+
+#[test]
+fn a_stored_pause_loads() {
+    let mut net = Net::new(1);
+    net.restart_from(0, include_str!("../../../../tests/regression/released/0.3.0/paused/nodes.conf"));
+    net.settle();
+    assert!(net.seen.contains(&(0, Effect::PauseClients { until: None })));
+}
+
 /// `replica` wins while its master, node 0, is cut off. It is then cut off itself for `silence` ms.
 fn win_alone(net: &mut Net, replica: usize, silence: u64) {
     net.offsets.insert(0, 100);
