@@ -46,7 +46,10 @@ impl Writer {
             }
         });
         let writer = Writer { stop, count, thread, port };
-        wait_until("every key is there", || writer.thread.is_finished() || writer.writes() > KEYS);
+        // In steps, because so many round trips can take long on a busy machine.
+        for goal in (0..=KEYS).step_by(200) {
+            wait_until("the writer goes on", || writer.thread.is_finished() || writer.writes() > goal);
+        }
         writer
     }
 

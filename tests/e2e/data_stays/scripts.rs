@@ -248,7 +248,9 @@ fn synchronous_replication_confirms_no_command_of_a_transaction_that_a_takeover_
         assert_eq!(ask(&replica, "CLUSTER FAILOVER TAKEOVER"), "OK");
         wait_until("the first core is demoted", || server.process.log().contains("Connecting to PRIMARY"));
         expect(&mut server.core(0), "AUTH nobody wrong", "-WRONGPASS");
-        assert_eq!(next(&mut caller).matches("-UNBLOCKED").count(), 2);
+        // It is disconnected instead if the lease has run out before the demotion.
+        let reply = caller.read().map(|reply| reply.to_string());
+        assert!(reply.as_ref().is_none_or(|reply| reply.matches("-UNBLOCKED").count() == 2), "{reply:?}");
         same_data(&replica, &server.process);
     }
 }

@@ -15,8 +15,9 @@ fn the_core_of_a_connection_wakes_up_only_for_the_request() {
     ] {
         wait_until(lines, || {
             let before: u64 = home.info_number("eventloop_cycles");
-            (0..100).for_each(|_| expect(&mut client, lines, reply));
-            home.info_number::<u64>("eventloop_cycles") - before < 150
+            // Few, so that some attempt has no timers in between, however slow the machine is.
+            (0..16).for_each(|_| expect(&mut client, lines, reply));
+            home.info_number::<u64>("eventloop_cycles") - before < 24
         });
     }
 }

@@ -164,7 +164,7 @@ fn no_keys_are_evicted_for_a_snapshot_that_is_being_received() {
     expect(&mut client, &format!("{SMALL_CACHE} replica-ignore-maxmemory no"), "+OK");
     write_values(&mut client, "a");
     write_values(&mut master.client(), "b");
-    expect(&mut master.client(), "DEBUG POPULATE 200000;CONFIG SET rdb-key-save-delay 1", "+OK");
+    expect(&mut master.client(), "DEBUG POPULATE 20000 key 3000;CONFIG SET rdb-key-save-delay 500", "+OK");
     expect(&mut client, &format!("REPLICAOF 127.0.0.1 {}", master.ingress), "+OK");
     wait_until("it has more than the limit", || client.info_number::<u64>("used_memory") > 27 << 20);
     expect(&mut client, "REPLICAOF NO ONE;MSET a 1 b 1;DBSIZE", ":1402");
