@@ -53,7 +53,7 @@ pub(crate) struct ManualFailover {
     pub(crate) replica: Option<NodeIndex>,
     /// On the master: whether clients are paused.
     pub(crate) paused: bool,
-    /// On the master: whether it has restarted during the pause, so that its data may be of any age.
+    /// On the master: whether it has restarted during the pause. Its data may then be of any age, so it announces no offset.
     pub(crate) has_restarted: bool,
     /// On the master: whether the only request was one for the balance.
     is_optional: bool,
@@ -212,7 +212,7 @@ impl Cluster {
         // Whether the offset means anything to another replica is for the driver to say.
         self.manual.paused &= self.manual.replica == Some(sender);
         (self.manual.replica, self.manual.inquiry) = (Some(sender), Inquiry::default());
-        self.manual.is_cut_off = false;
+        (self.manual.is_cut_off, self.manual.has_restarted) = (false, false);
         self.effects.push_back(Effect::PauseClients { until: None });
         self.save_pause();
         let label = self.nodes[sender].label();
@@ -245,6 +245,16 @@ impl Cluster {
         };
         self.effects.push_back(Effect::PauseClients { until: None });
         self.log_routine(format!("Writes stay paused for the manual failover to replica {label}."));
+    }
+
+    /// Ends such a pause if a packet of the replica shows that it asks for no votes. It cannot begin without a new offset.
+    pub(crate) fn review_restored_pause(&mut self, sender: NodeIndex, header: &Header) {
+        let has_given_up = self.nodes[sender].is_ringmaster && !self.nodes[sender].stands;
+        let is_awaited = self.manual.has_restarted && self.manual.replica == Some(sender);
+        if is_awaited && has_given_up && header.master == Some(self.my_id()) {
+            self.log_routine("The replica has given up the manual failover.".into());
+            self.reset_manual_failover();
+        }
     }
 
     /// Whether this node takes part in a manual failover.

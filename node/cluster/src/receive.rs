@@ -205,6 +205,9 @@ impl Cluster {
         // The offset of another replica of the shard may be all that an election waits for.
         self.todo.failover |=
             self.election.is_scheduled() && self.nodes[sender].master == self.myself().master;
+        if via != Source::Relay {
+            self.review_restored_pause(sender, header);
+        }
         let paused = header.message_flags & message_flag::PAUSED != 0;
         if self.nodes[self.me].master == Some(sender) && via != Source::Relay {
             self.slots.copies.note_claim(header.offset as i64, header.slots);

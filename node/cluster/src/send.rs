@@ -24,7 +24,8 @@ impl Cluster {
         let ports = self.config.announced_ports();
         let (port, second_port) =
             if self.config.tls_cluster { (ports.tls, ports.tcp) } else { (ports.tcp, ports.tls) };
-        let paused = if myself.is_master() && self.manual.paused { message_flag::PAUSED } else { 0 };
+        let is_paused = myself.is_master() && self.manual.paused && !self.manual.has_restarted;
+        let paused = u8::from(is_paused) * message_flag::PAUSED;
         let hides_offset = u8::from(self.replication.hides_offset) * message_flag::HIDES_OFFSET;
         let unranked_data = u8::from(myself.has_unranked_data) * message_flag::UNRANKED_DATA;
         let open_offers = u8::from(myself.has_open_offers) * message_flag::OPEN_OFFERS;

@@ -169,8 +169,8 @@ fn nor_one_that_has_restarted() {
     assert_winner_is_outbid(net, "a restart");
 }
 
-#[test]
-fn a_master_that_restarts_takes_no_writes_while_its_replica_may_still_win() {
+/// Node 0 restarts while its replica, node 3, waits for votes.
+fn restart_during_election() -> Net {
     let mut net = Net::cluster(3, 3);
     net.silent.extend([1, 2]);
     order(&mut net, &[3], FailoverMode::Graceful);
@@ -178,6 +178,22 @@ fn a_master_that_restarts_takes_no_writes_while_its_replica_may_still_win() {
     net.seen.clear();
     net.restart(0);
     net.silent.clear();
+    net
+}
+
+/// As when a whole cluster is stopped while its masters look for successors.
+#[test]
+fn a_master_that_restarts_does_not_wait_for_a_replica_that_has_restarted_too() {
+    let mut net = restart_during_election();
+    net.kill(3);
+    net.restart(3);
+    net.advance(500);
+    assert!(net.seen.contains(&(0, Effect::ResumeClients)) && !net.nodes[0].is_failing_over());
+}
+
+#[test]
+fn a_master_that_restarts_takes_no_writes_while_its_replica_may_still_win() {
+    let mut net = restart_during_election();
     until(&mut net, "the win", 5000, |net| {
         assert!(!takes_writes(net) || net.nodes[0].myself().is_replica());
         net.nodes[0].myself().is_replica()
