@@ -82,11 +82,14 @@ impl Cluster {
     }
 
     /// Takes a new epoch when `sender` has the same epoch and a greater ID.
-    pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeIndex, epoch: u64) {
-        let (myself, other) = (self.myself(), &self.nodes[sender]);
+    pub(crate) fn resolve_epoch_collision(&mut self, sender: NodeIndex, header: &Header, now: u64) {
+        let (myself, other, epoch) = (self.myself(), &self.nodes[sender], header.config_epoch);
         let collides = myself.is_master() && other.is_master() && epoch == myself.config_epoch;
-        if !collides || self.config.is_group || other.config_epoch != epoch {
+        if !collides || other.config_epoch != epoch {
             return;
+        }
+        if self.config.is_group {
+            return self.depose_rival(header, now);
         }
         // A collision must not win a master the slots of its successor.
         let holds_back =

@@ -271,7 +271,7 @@ impl Cluster {
         if self.nodes[sender].has_doubts || self.nodes[sender].has_open_offers {
             self.report_missing_owners(sender);
         }
-        self.resolve_epoch_collision(sender, header.config_epoch);
+        self.resolve_epoch_collision(sender, header, now);
         if header.own_flags & own_flag::VERDICTS == 0 {
             self.gossip_received(Some(sender), false, beat, now);
         }

@@ -12,7 +12,10 @@ use base::{NodeId, Slot};
 use crate::group::{self, Contribution};
 use crate::in_sync::set::{InSyncSet, Version};
 use crate::node::Node;
+use crate::position::Position;
+use crate::slot_set::slots_of;
 use crate::state::Cluster;
+use crate::wire::Header;
 
 /// What the members of a group agree on. It is empty in a sharded cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -94,8 +97,24 @@ impl Cluster {
             self.take_over_from_master(now);
         }
         Slot::all().for_each(|slot| self.slots.rebind(&mut self.nodes, slot, self.me));
+        // No position covers the writes of a master that was elected meanwhile.
+        self.overrule(Some(Position::default()));
         self.decree(Roster { voters: [self.my_id()].into(), ..self.roster().clone() }, now);
         self.finish(now);
+    }
+
+    /// Called for a packet of another master with the same epoch. TAKEOVER can take the epoch of an election that it has
+    /// missed, and then neither would ever give way. The one that serves stays, or else that with the lesser ID.
+    pub(crate) fn depose_rival(&mut self, rival: &Header, now: u64) {
+        let is_contested = self.myself().serves_slots() && slots_of(rival.slots).next().is_some();
+        let prevails = self.is_ok() && (rival.state_fail || self.my_id() < rival.sender);
+        // Where there is an in-sync set, that alone decides.
+        if is_contested && prevails && !self.has_in_sync_set() {
+            let id = rival.sender;
+            self.log_warning(format!("The member {id} is a primary too, with the same epoch. Replacing it."));
+            self.overrule(Some(Position::default()));
+            self.decree(self.roster().clone(), now);
+        }
     }
 
     /// Called at every tick: makes the next change of the roster.

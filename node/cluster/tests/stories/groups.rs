@@ -62,3 +62,40 @@ fn a_restarted_member_does_not_take_over_unless_another_stands() {
     net.advance(10_000);
     assert!(net.nodes[1].myself().is_replica() && net.logged(1, "for longer than allowed"));
 }
+
+/// Node 1 has replaced node 0, which then takes over with the same epoch while the others are away.
+fn two_masters_with_one_epoch() -> Net {
+    let mut net = Net::group();
+    net.kill(0);
+    net.with(1, |node, now| node.failover(FailoverMode::Force, "test", now).unwrap());
+    assert_eq!(winner(&mut net), 1);
+    net.advance(1000);
+    net.silent.extend([1, 2]);
+    net.restart(0);
+    net.nodes[0].set_contribution(Contribution::Data);
+    net.with(0, |node, now| node.log_loaded(false, now));
+    net.with(0, |node, now| node.take_over_group(now));
+    assert_eq!(net.nodes[0].myself().config_epoch, net.nodes[1].myself().config_epoch);
+    net
+}
+
+#[test]
+fn of_two_masters_with_one_epoch_one_gives_way_and_keeps_a_copy() {
+    for has_restarted in [false, true] {
+        let mut net = two_masters_with_one_epoch();
+        if has_restarted {
+            net.kill(1);
+            net.restart(1);
+            net.nodes[1].set_contribution(Contribution::Data);
+            net.with(1, |node, now| node.log_loaded(false, now));
+        }
+        net.silent.clear();
+        (0..3).for_each(|i| net.reset_links(i));
+        let masters = |net: &Net| Vec::from_iter((0..3).filter(|i| net.nodes[*i].myself().is_master()));
+        until(&mut net, "one gives way", 5000, |net| masters(net).len() == 1);
+        let master = masters(&net)[0];
+        assert!(net.nodes[master].overruled().contains_key(&net.id(1 - master)), "{has_restarted}");
+        until(&mut net, "all serve", 10_000, |net| net.nodes.iter().all(|node| node.is_ok()));
+        assert_eq!(masters(&net).len(), 1, "{has_restarted}");
+    }
+}

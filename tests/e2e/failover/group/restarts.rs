@@ -420,3 +420,24 @@ fn a_member_that_cannot_load_the_snapshot_of_its_master_reports_that() {
     replica.process.restart(&["--databases", "2"]).unwrap();
     replica.await_info(&["group_problem:Replication has stopped"]);
 }
+
+#[test]
+fn a_takeover_with_the_epoch_of_a_missed_election_leaves_one_master_and_a_copy() {
+    let [mut first, second, third] = three("--synchronous-replication no --appendonly yes");
+    let leads = |member: &Member| login(member.process.port).info_in("group", "group_role") == "master";
+    third.order("CONFIG SET cluster-replica-no-failover yes", "+OK");
+    first.expect("SET a old;WAIT 2 0", ":2");
+    first.process.kill();
+    // It may have been elected already.
+    login(second.process.port).line("GROUP FAILOVER FORCE");
+    second.await_lead();
+    second.expect("SET a elected", "+OK");
+    [&second, &third].iter().for_each(|member| member.process.freeze());
+    first.process.restart(&["--masterauth", "word"]).unwrap();
+    wait_until("it takes over", || login(first.process.port).line("GROUP FAILOVER TAKEOVER").text() == "OK");
+    first.await_lead();
+    first.expect("SET a taken", "+OK");
+    [&second, &third].iter().for_each(|member| member.process.thaw());
+    wait_until("one gives way", || leads(&first) != leads(&second));
+    (if leads(&first) { &second } else { &first }).await_log("The previous data is kept as");
+}
