@@ -173,6 +173,8 @@ marks! {
     FailoverAwaitsFsync,
     /// A manual failover has timed out, and the master stays paused because its replica may have won.
     PauseOutlastsTimeout,
+    /// A master restarts during a manual failover, and stays paused.
+    PauseOutlastsRestart,
     /// With `appendfsync always`, a replica of the process acknowledges less than it has applied.
     AckAwaitsFsync,
     /// A master that shuts down asks a replica again, which has caught up meanwhile.

@@ -235,6 +235,7 @@ impl Cluster {
     /// Goes on with the pause for `replica` that `nodes.conf` tells of.
     pub(crate) fn restore_pause(&mut self, replica: NodeId, now: u64) {
         let Some(index) = self.nodes.find(replica).filter(|_| self.myself().is_master()) else { return };
+        probe::mark(Mark::PauseOutlastsRestart);
         let (end, label) = (now + self.config.manual_failover_timeout, self.nodes[index].label());
         self.manual = ManualFailover {
             end,
