@@ -165,6 +165,9 @@ impl Cluster {
         } else if self.is_irreplaceable(node) && row.probe.gone_since().is_none() {
             // It has not restarted, so it serves at once.
             "master without replicas is reachable again."
+        } else if row.fail_time <= self.myself().created {
+            // The last process of a cluster that is stopped flags the masters of those that have ended just before it.
+            "is reachable, and was flagged before this node started."
         } else if now.saturating_sub(row.fail_time) > self.config.node_timeout * FAIL_UNDO {
             "is reachable again and nobody is serving its slots after some time."
         } else {

@@ -498,3 +498,20 @@ fn a_replica_that_takes_over_with_the_keys_of_another_shard_has_no_position_in_t
     net.ok(4, "failover takeover");
     assert!(net.seen.contains(&(4, Effect::Overrule(Some(cluster::Position::default())))));
 }
+
+/// As when all processes are stopped one after the other, and started again.
+#[test]
+fn a_failure_from_before_a_restart_ends_when_the_master_answers() {
+    let mut net = shards(|_| {});
+    let first = net.id(0);
+    let is_flagged = |net: &Net| net.nodes[1].find_node(first).unwrap().is_failed();
+    net.kill(3);
+    net.kill(0);
+    until(&mut net, "FAIL", 2 * TIMEOUT, is_flagged);
+    net.kill(1);
+    net.restart(1);
+    net.advance(500);
+    assert!(is_flagged(&net));
+    net.restart(0);
+    until(&mut net, "the end of FAIL", 2000, |net| !is_flagged(net));
+}
