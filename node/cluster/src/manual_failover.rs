@@ -248,7 +248,8 @@ impl Cluster {
         self.log_routine(format!("Writes stay paused for the manual failover to replica {label}."));
     }
 
-    /// Ends such a pause if a packet of the replica shows that it asks for no votes. It cannot begin without a new offset.
+    /// Ends a restored pause if a packet shows that the replica is not asking for votes. To begin an election later, it
+    /// would need the offset of this master, which announces none after a restart.
     pub(crate) fn review_restored_pause(&mut self, sender: NodeIndex, header: &Header) {
         let has_given_up = self.nodes[sender].is_ringmaster && !self.nodes[sender].stands;
         let is_awaited = self.manual.has_restarted && self.manual.replica == Some(sender);

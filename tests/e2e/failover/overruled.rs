@@ -159,7 +159,7 @@ fn a_master_keeps_its_keys_when_its_predecessor_returns_with_a_greater_epoch() {
 }
 
 #[test]
-fn it_does_so_even_if_it_restarts_between_its_demotion_and_the_synchronization() {
+fn a_replaced_master_keeps_a_copy_even_if_it_restarts_before_the_synchronization() {
     let (former, mut successor) = predecessor_with_greater_epoch();
     assert_eq!(ask(former.port, "ACL SETUSER default -psync -sync"), "OK");
     successor.restart(&SAVE_POINTS).unwrap();
