@@ -83,7 +83,7 @@ pub(crate) struct Election {
     rank: usize,
     /// The random part of the delay, ms.
     jitter: u64,
-    /// When another replica of the shard first asked for votes.
+    /// When another replica of the shard first asked for votes. That may have been while this node was standing back.
     rival_asked: Option<u64>,
     /// When this node first asked for votes.
     started: Option<u64>,
@@ -239,7 +239,8 @@ impl Cluster {
     }
 
     fn stand_back(&mut self, obstacle: Obstacle, now: u64) {
-        self.election = Election { obstacle: self.election.obstacle, ..Election::default() };
+        let Election { obstacle: last, rival_asked, .. } = self.election;
+        self.election = Election { obstacle: last, rival_asked, ..Election::default() };
         self.log_obstacle(obstacle, now);
     }
 
@@ -258,7 +259,9 @@ impl Cluster {
 
     fn schedule_election(&mut self, master: NodeIndex, manual: bool, now: u64) {
         let (offset, jitter) = (self.replication.offset, self.random.below(self.base_delay()));
-        self.election = Election { scheduled: now, due: now, offset, jitter, ..Election::default() };
+        let rival_asked = self.election.rival_asked;
+        self.election =
+            Election { scheduled: now, due: now, offset, jitter, rival_asked, ..Election::default() };
         if !manual {
             self.election.rank = self.rank();
             self.election.due = self.start_time();
@@ -480,11 +483,13 @@ impl Cluster {
 
     /// Counts a vote for this node. The current epoch in its header is the epoch it was given in.
     pub(crate) fn vote_received(&mut self, sender: NodeIndex, header: &Header) {
+        // It binds its voter even if this node has given up meanwhile.
+        let earlier = self.last_vote_received.map_or(0, |(epoch, _)| epoch);
+        self.last_vote_received = Some((header.current_epoch.max(earlier), self.clock));
         if let Some(ballot) = self.election.ballots.iter_mut().find(|b| b.epoch == header.current_epoch)
             && ballot.awaited.remove(&self.nodes[sender].id)
         {
             ballot.votes.insert(header.sender);
-            self.last_vote_received = Some((ballot.epoch, self.clock));
             self.todo.failover |= ballot.votes.len() >= ballot.quorum;
         }
     }
@@ -494,7 +499,7 @@ impl Cluster {
         if let Some(ballot) = self.election.ballots.last_mut() {
             ballot.contested |= ballot.epoch == request.current_epoch;
         }
-        if self.election.is_scheduled() && self.nodes[candidate].master == self.myself().master {
+        if self.myself().is_replica() && self.nodes[candidate].master == self.myself().master {
             self.election.rival_asked.get_or_insert(now);
             let are_manual =
                 request.message_flags & message_flag::FORCE_ACK != 0 && self.manual.can_start(now);

@@ -114,7 +114,7 @@ pub struct Cluster {
     pub(crate) needs_full_sync: bool,
     pub(crate) health: Health,
     pub(crate) election: Election,
-    /// The epoch and the time of the last vote for this node. It binds its voter beyond the election.
+    /// The greatest epoch and the latest time of the votes for this node. They bind their voters beyond the election.
     pub(crate) last_vote_received: Option<(u64, u64)>,
     pub(crate) in_sync: InSync,
     pub(crate) suspicions: Suspicions,

@@ -515,3 +515,24 @@ fn a_failure_from_before_a_restart_ends_when_the_master_answers() {
     net.restart(0);
     until(&mut net, "the end of FAIL", 2000, |net| !is_flagged(net));
 }
+
+#[test]
+fn a_replica_that_got_a_vote_after_giving_up_leaves_the_voter_to_a_better_one() {
+    let (better, worse, voter) = (3, 6, 1);
+    let mut net = Net::cluster(3, 6);
+    net.offsets.extend([(0, 500), (better, 500), (worse, 499)]);
+    net.with(worse, |node, now| {
+        node.set_config(Config { manual_failover_timeout: 100, ..config(worse) }, now)
+    });
+    net.apart = [[worse, 0], [worse, 2]].into();
+    net.mute.insert(voter);
+    net.ok(worse, "failover force");
+    until(&mut net, "a vote", 100, |net| net.logged(voter, "auth granted"));
+    let vote = net.last_sent[&voter].clone();
+    until(&mut net, "it gives up", 500, |net| net.logged(worse, "Manual failover timed out"));
+    (net.apart, net.mute) = Default::default();
+    net.deliver(voter, worse, &vote);
+    net.advance(1500);
+    net.kill(0);
+    until(&mut net, "the better one wins", 4500, |net| net.nodes[better].myself().is_master());
+}
