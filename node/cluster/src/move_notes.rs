@@ -30,6 +30,8 @@ pub enum MoveNote {
     Kept,
     /// They are in doubt. A replica that has just joined the shard cannot know that.
     Doubted,
+    /// The same, and the master may lack their keys. Another shard that has them in doubt goes first.
+    Lacking,
     /// Another master of the shard has taken them, and this one is about to delete their keys.
     Lost,
     /// Another shard has taken them, and the master has none of their keys. A replica may have the stream, but not the bus.
@@ -48,6 +50,7 @@ impl MoveNote {
             MoveNote::Taken => format!("taken - {slots}"),
             MoveNote::Dropped => format!("dropped - {slots}"),
             MoveNote::Doubted => format!("doubted - {slots}"),
+            MoveNote::Lacking => format!("lacking - {slots}"),
             MoveNote::Lost => format!("lost - {slots}"),
             MoveNote::Gone => format!("gone - {slots}"),
             MoveNote::Kept => format!("kept - {slots}"),
@@ -102,6 +105,12 @@ impl Cluster {
                 self.slots.requests.retain(|slot, _| !slots.contains(*slot));
             }
             ("doubted", _) => slots.iter().for_each(|slot| self.share_doubt(slot)),
+            ("lacking", _) => {
+                for slot in slots.iter() {
+                    self.share_doubt(slot);
+                    self.slots.without_keys.insert(slot);
+                }
+            }
             ("lost", _) => {
                 self.slots.has_dropped_shard_keys = true;
                 self.forget_offers(&slots);
@@ -115,9 +124,11 @@ impl Cluster {
     /// What a replica of this master cannot learn from a snapshot, and may not hear on the bus in time.
     pub fn notes_for_new_replica(&self) -> impl Iterator<Item = (MoveNote, SlotSet)> {
         let gone = self.slots.gone.iter().filter(|slot| self.has_left_shard(*slot)).collect();
-        let doubted = self.slots_in_doubt().into_iter().collect();
+        // Earlier versions know only the first of these two notes.
+        let doubted: SlotSet = self.slots_in_doubt().into_iter().collect();
+        let lacking = doubted.iter().filter(|slot| self.slots.without_keys.contains(*slot)).collect();
         let requests = self.requested_slots().into_iter();
-        [(MoveNote::Gone, gone), (MoveNote::Doubted, doubted)]
+        [(MoveNote::Gone, gone), (MoveNote::Doubted, doubted), (MoveNote::Lacking, lacking)]
             .into_iter()
             .chain(requests.map(|((by, epoch), slots)| (MoveNote::Requested(by, epoch), slots)))
             .chain(self.offered_slots().into_iter().map(|(from, slots)| (MoveNote::Offered(from), slots)))

@@ -5,9 +5,10 @@ use base::{NodeId, Slot};
 
 use crate::candidacy::Progress;
 use crate::effects::Effect;
-use crate::handover::slot_count_text;
+use crate::move_notes::MoveNote;
 use crate::node::{Flags, NodeIndex};
 use crate::position::Position;
+use crate::slot_set::slots_of;
 use crate::state::Cluster;
 use crate::voting::UsedEpochs;
 use crate::wire::Header;
@@ -135,7 +136,7 @@ impl Cluster {
             self.nodes[master].label()
         ));
         if master == self.me {
-            self.take_back_slots(sender);
+            self.doubt_slots_left_with(sender);
         }
     }
 
@@ -149,24 +150,20 @@ impl Cluster {
         self.set_as_master(node);
     }
 
-    /// Takes back the slots of a node that is now a replica of this one. A late SETSLOT of a resharding tool may have
-    /// assigned a slot to the old master after the failover; all other nodes still see this node as the owner. Slots
-    /// that the old master had given away before are not taken.
-    fn take_back_slots(&mut self, from: NodeIndex) {
-        let given_up = &self.slots.not_claimed;
-        let slots: Vec<_> = self.nodes[from].slots.iter().filter(|slot| !given_up.contains(*slot)).collect();
-        for &slot in &slots {
-            self.slots.rebind(&mut self.nodes, slot, self.me);
+    /// Puts the slots of a node that is now a replica of this one in doubt, so that they are reclaimed if nobody has them. A
+    /// late SETSLOT may have assigned them to it. But its claim may also have been outdated, and the keys in another shard.
+    fn doubt_slots_left_with(&mut self, replica: NodeIndex) {
+        let left = Vec::from_iter(slots_of(&self.claims_of(replica)));
+        if left.is_empty() {
+            return;
         }
-        if !slots.is_empty() {
-            let label = self.nodes[from].label();
-            self.log_notice(format!(
-                "Reclaimed {} from node {label}, which is now my replica",
-                slot_count_text(&slots)
-            ));
-            self.todo.update_state = true;
-            self.save_later(true);
+        for &slot in &left {
+            self.slots.not_claimed.insert(slot);
+            self.slots.without_keys.insert(slot);
         }
+        self.tell_replicas(MoveNote::Lacking, left);
+        self.todo.announce = true;
+        self.save_later(true);
     }
 
     /// If this node's master is itself a replica, follows the master at the head of the chain instead.

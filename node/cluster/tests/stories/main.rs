@@ -22,6 +22,7 @@ mod moves;
 mod moves_and_failovers;
 mod open_offers;
 mod orders;
+mod outdated_claims;
 mod returning_target;
 mod rival_successors;
 mod second_masters;

@@ -183,7 +183,7 @@ fn a_replica_is_not_left_with_a_slot() {
     net.ok(3, &format!("setslot {slot} node {a}"));
     assert!(!net.nodes[3].myself().slots.contains(slot));
     net.silent.clear();
-    net.advance(4000);
+    net.advance(15_000);
     assert!(is_served_by(&net, slot, 3));
 }
 
