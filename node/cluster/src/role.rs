@@ -226,8 +226,12 @@ impl Cluster {
         let has_paused = self.manual.replica == Some(master) && !self.manual.has_restarted;
         let has_made_way = (has_paused || is_predecessor && self.promoted_at != 0) && !full_sync;
         // It has never followed this node, so it lacks all writes since the promotion. An unheard winner has acknowledged none.
-        if is_predecessor && self.unheard_win.is_none() {
+        let is_undone = is_predecessor && self.unheard_win.is_none();
+        if is_undone {
             probe::mark(Mark::PredecessorReplacesSuccessor);
+        }
+        // An overruled node lacks all writes since the shard went on without it.
+        if is_undone || self.overruled.contains_key(&self.nodes[master].id) {
             self.overrule_myself();
         }
         self.had_data_at = if has_made_way { self.clock } else { 0 };

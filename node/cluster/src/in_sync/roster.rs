@@ -97,6 +97,10 @@ impl Cluster {
             self.take_over_from_master(now);
         }
         Slot::all().for_each(|slot| self.slots.rebind(&mut self.nodes, slot, self.me));
+        // Before the node timeout, a lost member looks as if it were there. With a seat, it would cost the majority again.
+        for member in self.others() {
+            self.nodes[member].has_sent_packet = false;
+        }
         // No position covers the writes of a master that was elected meanwhile.
         self.overrule(Some(Position::default()));
         self.decree(Roster { voters: [self.my_id()].into(), ..self.roster().clone() }, now);

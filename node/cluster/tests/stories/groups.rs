@@ -1,6 +1,6 @@
 //! Elections in a group, where replicas vote.
 
-use cluster::{Config, Contribution, FailoverMode, NoFailover};
+use cluster::{Config, Contribution, Effect, FailoverMode, NoFailover};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -63,10 +63,11 @@ fn a_restarted_member_does_not_take_over_unless_another_stands() {
     assert!(net.nodes[1].myself().is_replica() && net.logged(1, "for longer than allowed"));
 }
 
-/// Node 1 has replaced node 0, which then takes over with the same epoch while the others are away.
-fn two_masters_with_one_epoch() -> Net {
+/// Node 1 has replaced node 0 in an epoch above `floor`. Node 0 then takes over while the others are away.
+fn two_masters(floor: u64) -> Net {
     let mut net = Net::group();
     net.kill(0);
+    net.with(1, |node, _| node.raise_current_epoch(floor));
     net.with(1, |node, now| node.failover(FailoverMode::Force, "test", now).unwrap());
     assert_eq!(winner(&mut net), 1);
     net.advance(1000);
@@ -75,14 +76,14 @@ fn two_masters_with_one_epoch() -> Net {
     net.nodes[0].set_contribution(Contribution::Data);
     net.with(0, |node, now| node.log_loaded(false, now));
     net.with(0, |node, now| node.take_over_group(now));
-    assert_eq!(net.nodes[0].myself().config_epoch, net.nodes[1].myself().config_epoch);
     net
 }
 
 #[test]
 fn of_two_masters_with_one_epoch_one_gives_way_and_keeps_a_copy() {
     for has_restarted in [false, true] {
-        let mut net = two_masters_with_one_epoch();
+        let mut net = two_masters(0);
+        assert_eq!(net.nodes[0].myself().config_epoch, net.nodes[1].myself().config_epoch);
         if has_restarted {
             net.kill(1);
             net.restart(1);
@@ -98,4 +99,31 @@ fn of_two_masters_with_one_epoch_one_gives_way_and_keeps_a_copy() {
         until(&mut net, "all serve", 10_000, |net| net.nodes.iter().all(|node| node.is_ok()));
         assert_eq!(masters(&net).len(), 1, "{has_restarted}");
     }
+}
+
+#[test]
+fn a_member_that_has_taken_over_keeps_a_copy_if_an_elected_master_replaces_it() {
+    for has_restarted in [false, true] {
+        let mut net = two_masters(100);
+        if has_restarted {
+            net.kill(0);
+            net.restart(0);
+            net.nodes[0].set_contribution(Contribution::Data);
+            net.with(0, |node, now| node.log_loaded(false, now));
+        }
+        net.seen.clear();
+        net.silent.clear();
+        (0..3).for_each(|i| net.reset_links(i));
+        until(&mut net, "it gives way", 5000, |net| net.nodes[0].myself().is_replica());
+        assert!(net.seen.contains(&(0, Effect::KeepCopy)), "{has_restarted}");
+    }
+}
+
+#[test]
+fn a_master_that_takes_over_before_the_node_timeout_gives_no_seat_to_the_lost_members() {
+    let mut net = Net::group();
+    net.silent.extend([1, 2]);
+    net.with(0, |node, now| node.take_over_group(now));
+    net.advance(40_000);
+    assert!(net.nodes[0].is_ok());
 }

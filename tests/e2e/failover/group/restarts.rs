@@ -421,23 +421,47 @@ fn a_member_that_cannot_load_the_snapshot_of_its_master_reports_that() {
     replica.await_info(&["group_problem:Replication has stopped"]);
 }
 
-#[test]
-fn a_takeover_with_the_epoch_of_a_missed_election_leaves_one_master_and_a_copy() {
-    let [mut first, second, third] = three("--synchronous-replication no --appendonly yes");
-    let leads = |member: &Member| login(member.process.port).info_in("group", "group_role") == "master";
-    third.order("CONFIG SET cluster-replica-no-failover yes", "+OK");
+/// The first member takes over after it has missed some `elections`. Returns it, the elected master and the third.
+fn take_over_after(elections: usize) -> [Member; 3] {
+    let [mut first, mut elected, mut other] = three("--synchronous-replication no --appendonly yes");
+    other.order("CONFIG SET cluster-replica-no-failover yes", "+OK");
     first.expect("SET a old;WAIT 2 0", ":2");
     first.process.kill();
     // It may have been elected already.
-    login(second.process.port).line("GROUP FAILOVER FORCE");
-    second.await_lead();
-    second.expect("SET a elected", "+OK");
-    [&second, &third].iter().for_each(|member| member.process.freeze());
+    login(elected.process.port).line("GROUP FAILOVER FORCE");
+    elected.await_lead();
+    other.order("CONFIG SET cluster-replica-no-failover no", "+OK");
+    for _ in 1..elections {
+        wait_until("the roles change", || {
+            leads(&other) || login(other.process.port).line("GROUP FAILOVER").text() == "OK"
+        });
+        other.await_lead();
+        (elected, other) = (other, elected);
+    }
+    elected.expect("SET a elected", "+OK");
+    [&elected, &other].iter().for_each(|member| member.process.freeze());
     first.process.restart(&["--masterauth", "word"]).unwrap();
     wait_until("it takes over", || login(first.process.port).line("GROUP FAILOVER TAKEOVER").text() == "OK");
     first.await_lead();
     first.expect("SET a taken", "+OK");
-    [&second, &third].iter().for_each(|member| member.process.thaw());
-    wait_until("one gives way", || leads(&first) != leads(&second));
-    (if leads(&first) { &second } else { &first }).await_log("The previous data is kept as");
+    [&elected, &other].iter().for_each(|member| member.process.thaw());
+    [first, elected, other]
+}
+
+fn leads(member: &Member) -> bool {
+    login(member.process.port).info_in("group", "group_role") == "master"
+}
+
+#[test]
+fn a_takeover_with_the_epoch_of_a_missed_election_leaves_one_master_and_a_copy() {
+    let [first, elected, _other] = take_over_after(1);
+    wait_until("one gives way", || leads(&first) != leads(&elected));
+    (if leads(&first) { &elected } else { &first }).await_log("The previous data is kept as");
+}
+
+#[test]
+fn a_member_that_has_taken_over_keeps_a_copy_when_a_later_master_returns() {
+    let [first, _elected, _other] = take_over_after(4);
+    first.await_log("The previous data is kept as");
+    assert!(!leads(&first));
 }
