@@ -20,6 +20,7 @@ use super::tally::{AOF_HOLE, Exception, JUST_EXPIRED, OLD_TIME};
 use super::topology::View;
 
 pub const WRITES_STAY: &str = "acknowledged writes are there";
+pub const COPY_IS_KEPT: &str = "the side of a split group that gives way keeps a copy";
 pub const DELETES_STAY: &str = "deleted data stays away";
 pub const CURRENT: &str = "reads show the latest writes";
 pub const ONCE: &str = "a write is applied at most once, and never if it was refused";

@@ -44,7 +44,7 @@ fn usual_disk(world: &World) -> DiskFaults {
     DiskFaults { fsync_delay: world.setup.fsync_delay, ..DiskFaults::default() }
 }
 
-fn usual_link(world: &World) -> Link {
+pub fn usual_link(world: &World) -> Link {
     if world.setup.link_delay.is_zero() { Link::Up } else { Link::Slow(world.setup.link_delay) }
 }
 
@@ -103,18 +103,19 @@ pub async fn network(world: &'static World, step: Step, dice: &mut Dice) {
     // Replication and MIGRATE go on while only the bus is cut.
     let cut = if dice.chance(20) { Link::CutPorts(FIRST_PORT + 10_000) } else { Link::Cut };
     let link = delay.map_or(cut, Link::Slow);
-    kernel::note(format_args!("the links {links:?} are {link:?}"));
     // A connection and a request on it take two round trips.
     world.history.borrow_mut().enter_outage(delay.map_or(step.length, |delay| 4 * delay));
-    let host = |machine: usize| world.machines[machine].host;
-    for (from, to) in &links {
-        host(*from).set_link(host(*to), link);
-    }
+    set_links(world, &links, link);
     kernel::sleep(step.length).await;
-    for (from, to) in &links {
-        host(*from).set_link(host(*to), usual_link(world));
+    set_links(world, &links, usual_link(world));
+}
+
+/// Changes the `links`, each of which leads from one machine to another.
+pub fn set_links(world: &World, links: &[(usize, usize)], link: Link) {
+    kernel::note(format_args!("the links {links:?} are {link:?}"));
+    for (from, to) in links {
+        world.machines[*from].host.set_link(world.machines[*to].host, link);
     }
-    kernel::note(format_args!("the links {links:?} are up"));
 }
 
 /// Resets the connections between a machine and the clients or another machine.

@@ -75,6 +75,9 @@ pub struct Setup {
     pub is_crowded: bool,
     /// A machine fails after the last check, because the faults may have left something behind that only a failover shows.
     pub ends_with_failover: bool,
+    /// Before that, a member of the group takes over although the others are only cut off.
+    #[serde(default)]
+    pub ends_with_takeover: bool,
     /// The seed of the keys.
     pub seed: u64,
     /// The directives that no check depends on.
@@ -185,6 +188,7 @@ impl Setup {
             ),
             link_delay: if machines > 1 { delay(dice, 40_000) } else { Duration::ZERO },
             ends_with_failover: true,
+            ends_with_takeover: false,
             is_crowded: false,
             seed: dice.seed(),
             tuning: tuning.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
@@ -206,6 +210,7 @@ impl Setup {
             node_timeout: Duration::from_secs(1),
             fsync_delay: base.fsync_delay.min(Duration::from_millis(20)),
             link_delay: base.link_delay / 2,
+            ends_with_takeover: base.seed.is_multiple_of(3),
             ..base
         }
     }

@@ -4,6 +4,7 @@
 mod ledger;
 mod losses;
 pub mod plan;
+mod takeover;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -335,19 +336,28 @@ pub async fn check(world: &'static World) {
     {
         kernel::count("the master of a group is elected again");
     }
+    if world.setup.ends_with_takeover {
+        settled_master(world).await;
+        takeover::split_and_join(world, &mut Dice::new(world.setup.seed)).await;
+    }
     if world.setup.ends_with_failover {
         survive(world, &lists).await;
     }
 }
 
-/// Takes the master away for good. The others must take writes, and still have the `wanted` lists.
-async fn survive(world: &'static World, wanted: &[Vec<usize>]) {
+/// The master, once the group can bear a fault.
+async fn settled_master(world: &'static World) -> usize {
     // A member that is shutting down can look healthy, and would be a second loss. But a shutdown can also be called off.
     let deadline = kernel::now() + PATIENCE / 4;
     while world.machines.iter().any(|machine| machine.is_asked_to_end()) && kernel::now() < deadline {
         kernel::sleep(4 * POLL).await;
     }
-    let master = eventually(async || healed(world).await).await;
+    eventually(async || healed(world).await).await
+}
+
+/// Takes the master away for good. The others must take writes, and still have the `wanted` lists.
+async fn survive(world: &'static World, wanted: &[Vec<usize>]) {
+    let master = settled_master(world).await;
     let how = Dice::new(world.setup.seed).pick(&[Ending::Crash, Ending::PowerCut]);
     faults::crash(world, master, how, 3 * PATIENCE);
     let (began, limit) = (kernel::now(), time_to_fail_over(world));
