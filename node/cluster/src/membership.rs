@@ -111,6 +111,7 @@ impl Cluster {
         self.slots.close_all();
         self.reset_manual_failover();
         self.election.forget();
+        self.overruled.clear();
         self.slots.unbind_all(&mut self.nodes, self.me);
         for node in self.nodes.indexes() {
             if node != self.me {

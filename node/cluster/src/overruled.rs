@@ -51,6 +51,12 @@ impl Cluster {
         self.finish(now);
     }
 
+    /// Whether the new master `id` may lack all writes since the shard went on without some nodes. After TAKEOVER, the lost
+    /// members of a group can have added others, which are in no list.
+    pub(crate) fn may_be_overruled(&self, id: NodeId) -> bool {
+        self.overruled.contains_key(&id) || self.config.is_group && !self.overruled.is_empty()
+    }
+
     /// Notes that the new master of this node lacks its writes.
     pub(crate) fn overrule_myself(&mut self) {
         self.overruled.insert(self.my_id(), Position::default());
@@ -72,11 +78,14 @@ impl Cluster {
         }
     }
 
-    /// Forgets those that have left the shard. Called once a second.
+    /// Forgets those that have left the shard. Called once a second. A node that has joined since one of them failed may not
+    /// know that at all, or only from gossip, which tells no shard.
     pub(crate) fn review_overruled(&mut self) {
         if self.myself().is_master() {
             let mut left = self.overruled.clone();
-            left.retain(|id, _| self.find_node(*id).is_some_and(|node| self.can_keep_copy(node)));
+            let has_left =
+                |node: &Node| (node.is_myself() || node.has_sent_packet) && !self.can_keep_copy(node);
+            left.retain(|id, _| !self.is_removed(*id) && !self.find_node(*id).is_some_and(has_left));
             self.set_overruled(left);
         }
     }

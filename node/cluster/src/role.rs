@@ -230,8 +230,7 @@ impl Cluster {
         if is_undone {
             probe::mark(Mark::PredecessorReplacesSuccessor);
         }
-        // An overruled node lacks all writes since the shard went on without it.
-        if is_undone || self.overruled.contains_key(&self.nodes[master].id) {
+        if is_undone || self.may_be_overruled(self.nodes[master].id) {
             self.overrule_myself();
         }
         self.had_data_at = if has_made_way { self.clock } else { 0 };

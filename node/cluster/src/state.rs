@@ -404,6 +404,7 @@ impl Cluster {
     pub(crate) fn remove_node(&mut self, index: NodeIndex) {
         assert!(index != self.me, "a node does not forget itself");
         self.seeds.node_removed(&self.nodes[index]);
+        self.overruled.remove(&self.nodes[index].id);
         self.slots.forget(index);
         self.release_slots_of(index);
         for other in self.nodes.indexes() {

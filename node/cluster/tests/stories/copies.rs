@@ -3,6 +3,7 @@
 use cluster::{Cluster, Config, Effect, Position, Random};
 
 use crate::candidacy::{MISHAPS, shards, time_to_promotion};
+use crate::failed_owners::join;
 use crate::failover::return_with_an_unheard_epoch;
 use crate::kit::{Net, config};
 
@@ -73,6 +74,26 @@ fn a_node_stays_overruled_across_restarts_and_failovers_until_it_has_synchronize
     net.with(6, |node, now| node.overruled_node_synchronized(id, now));
     net.advance(100);
     assert!([3, 6].iter().all(|node| !net.nodes[*node].nodes_conf().contains("overruled")));
+}
+
+#[test]
+fn a_node_stays_overruled_under_a_master_that_has_never_met_it() {
+    let mut net = promote_lagging_replica();
+    let (new, lost) = (join(&mut net, 3), net.id(0));
+    net.ok(new, &format!("replicate {}", net.id(3)));
+    net.advance(2000);
+    net.ok(new, "failover");
+    net.advance(2000);
+    assert!(net.nodes[new].myself().is_master() && net.nodes[new].overruled().contains_key(&lost));
+
+    // Nor need gossip have told of it yet.
+    let (text, id) = (net.nodes[new].nodes_conf(), lost.to_string());
+    let lines = Vec::from_iter(text.split_inclusive('\n').filter(|line| !line.starts_with(&id)));
+    net.silent.insert(new);
+    net.kill(new);
+    net.restart_from(new, &lines.concat());
+    net.advance(2000);
+    assert!(net.nodes[new].find_node(lost).is_none() && net.nodes[new].overruled().contains_key(&lost));
 }
 
 #[test]

@@ -7,11 +7,11 @@ use crate::kit::{Net, config};
 use crate::moves::{first_slot, grant_and_take, has_deleted, is_served_by};
 use crate::moves_and_failovers::{TARGET_REPLICA, tell};
 
-/// Adds a master without slots.
-fn join(net: &mut Net) -> usize {
+/// Adds a master without slots, which meets the node `known`.
+pub fn join(net: &mut Net, known: usize) -> usize {
     let new = net.nodes.len();
     net.nodes.push(Cluster::new(config(new), Random::from_number(99 + new as u64), net.now));
-    net.ok(new, "meet 127.0.0.1 7000");
+    net.ok(new, &format!("meet 127.0.0.1 {}", 7000 + known));
     net.advance(5000);
     new
 }
@@ -51,7 +51,7 @@ fn assert_that_it_waits(net: &mut Net, slot: Slot, owner: usize) {
 fn the_source_waits_for_a_target_that_has_taken_its_first_slot() {
     for is_heard in [true, false] {
         let mut net = Net::cluster(5, 0);
-        let (target, [slot]) = (join(&mut net), first_slot(&net, 0));
+        let (target, [slot]) = (join(&mut net, 0), first_slot(&net, 0));
         grant_and_crash(&mut net, &[slot], 0, target);
         net.mute.extend((!is_heard).then_some(target));
         take(&mut net, slot, 0, target);
@@ -62,7 +62,7 @@ fn the_source_waits_for_a_target_that_has_taken_its_first_slot() {
 #[test]
 fn the_source_waits_for_a_node_to_which_the_target_has_passed_the_slot() {
     let mut net = Net::cluster(5, 0);
-    let (next, [slot]) = (join(&mut net), first_slot(&net, 0));
+    let (next, [slot]) = (join(&mut net, 0), first_slot(&net, 0));
     grant_and_crash(&mut net, &[slot], 0, 2);
     take(&mut net, slot, 0, 2);
     grant_and_take(&mut net, &[slot], 2, next);
@@ -88,7 +88,7 @@ fn the_source_of_all_its_slots_waits_for_a_successor_that_has_reclaimed_them() {
 #[test]
 fn the_source_reclaims_a_slot_once_its_target_is_forgotten() {
     let mut net = Net::cluster(5, 0);
-    let (target, [slot]) = (join(&mut net), first_slot(&net, 0));
+    let (target, [slot]) = (join(&mut net, 0), first_slot(&net, 0));
     grant_and_crash(&mut net, &[slot], 0, target);
     net.kill(target);
     net.restart(0);
@@ -123,7 +123,7 @@ fn assert_that_it_leaves(net: &mut Net, slot: Slot, absent: usize, owner: usize)
 #[test]
 fn the_successor_of_an_earlier_target_does_not_take_the_slot() {
     let mut net = Net::cluster(5, 5);
-    let (owner, [slot], source) = (join(&mut net), first_slot(&net, 0), net.id(0));
+    let (owner, [slot], source) = (join(&mut net, 0), first_slot(&net, 0), net.id(0));
     tell(&mut net, TARGET_REPLICA, MoveNote::Offered(source), slot);
     assert_that_it_leaves(&mut net, slot, TARGET_REPLICA, owner);
 }
@@ -131,7 +131,7 @@ fn the_successor_of_an_earlier_target_does_not_take_the_slot() {
 #[test]
 fn an_importer_does_not_take_the_slot_for_one_that_its_source_has_given_up() {
     let mut net = Net::cluster(5, 0);
-    let (owner, [slot]) = (join(&mut net), first_slot(&net, 0));
+    let (owner, [slot]) = (join(&mut net, 0), first_slot(&net, 0));
     net.ok(2, &format!("setslot {slot} importing {}", net.id(0)));
     assert_that_it_leaves(&mut net, slot, 2, owner);
 }
@@ -140,7 +140,7 @@ fn an_importer_does_not_take_the_slot_for_one_that_its_source_has_given_up() {
 fn the_source_does_not_forget_its_target_while_a_replica_may_have_the_slot() {
     for is_promoted in [true, false] {
         let mut net = Net::cluster(5, 0);
-        let (target, replica, [slot]) = (join(&mut net), join(&mut net), first_slot(&net, 0));
+        let (target, replica, [slot]) = (join(&mut net, 0), join(&mut net, 0), first_slot(&net, 0));
         net.ok(replica, &format!("replicate {}", net.id(target)));
         net.advance(3000);
         grant_and_crash(&mut net, &[slot], 0, target);

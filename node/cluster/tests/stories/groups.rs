@@ -1,6 +1,6 @@
 //! Elections in a group, where replicas vote.
 
-use cluster::{Config, Contribution, Effect, FailoverMode, NoFailover};
+use cluster::{Cluster, Config, Contribution, Effect, FailoverMode, NoFailover, Random};
 
 use crate::failover::until;
 use crate::kit::{Net, config};
@@ -126,4 +126,33 @@ fn a_master_that_takes_over_before_the_node_timeout_gives_no_seat_to_the_lost_me
     net.with(0, |node, now| node.take_over_group(now));
     net.advance(40_000);
     assert!(net.nodes[0].is_ok());
+}
+
+/// Adds an empty member to the side of `master`, and hands the role over to it.
+fn fail_over_to_a_new_member(net: &mut Net, master: usize) -> usize {
+    let new = net.nodes.len();
+    let config = Config { is_group: true, node_timeout: 15_000, ..config(new) };
+    net.nodes.push(Cluster::new(config, Random::from_number(99), net.now));
+    net.nodes[new].set_contribution(Contribution::Nothing);
+    net.ok(new, &format!("meet 127.0.0.1 {}", 7000 + master));
+    for _ in 0..200 {
+        net.with(new, |node, now| node.form_group(3, None, now));
+        net.advance(50);
+    }
+    net.with(new, |node, now| node.failover(FailoverMode::Graceful, "test", now).unwrap());
+    until(net, "the new member leads", 5000, |net| net.nodes[new].myself().is_master());
+    net.advance(3000);
+    new
+}
+
+#[test]
+fn a_member_that_has_taken_over_keeps_a_copy_if_one_that_the_others_have_added_replaces_it() {
+    let mut net = two_masters(100);
+    net.silent = [0].into();
+    let new = fail_over_to_a_new_member(&mut net, 1);
+    net.seen.clear();
+    net.silent.clear();
+    (0..=new).for_each(|i| net.reset_links(i));
+    until(&mut net, "it gives way", 20_000, |net| net.nodes[0].myself().is_replica());
+    assert!(net.seen.contains(&(0, Effect::KeepCopy)));
 }
