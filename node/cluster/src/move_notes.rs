@@ -124,7 +124,7 @@ impl Cluster {
     /// What a replica of this master cannot learn from a snapshot, and may not hear on the bus in time.
     pub fn notes_for_new_replica(&self) -> impl Iterator<Item = (MoveNote, SlotSet)> {
         let gone = self.slots.gone.iter().filter(|slot| self.has_left_shard(*slot)).collect();
-        // Earlier versions know only the first of these two notes.
+        // Earlier versions ignore `Lacking`, so `Doubted` has these slots too.
         let doubted: SlotSet = self.slots_in_doubt().into_iter().collect();
         let lacking = doubted.iter().filter(|slot| self.slots.without_keys.contains(*slot)).collect();
         let requests = self.requested_slots().into_iter();

@@ -3,7 +3,7 @@
 //! The master tells each of them in its FULLRESYNC reply, so that it keeps a copy. Such a node can be down for long, and the
 //! master may restart or be replaced meanwhile. So the list is in `nodes.conf`, and replicas get it with each heartbeat.
 //!
-//! A node is in its own list only if its new master cannot know that it overwrites newer data, for example because that was in the list.
+//! A node is in its own list only if its new master cannot know that it overwrites newer data, as when that master was overruled.
 
 use std::collections::BTreeMap;
 
