@@ -78,8 +78,8 @@ impl Cluster {
         }
     }
 
-    /// Forgets those that have left the shard. Called once a second. A node that has joined since one of them failed may not
-    /// know that at all, or only from gossip, which tells no shard.
+    /// Forgets those that have left the shard. Called once a second. An entry stays until its node has been heard: a master
+    /// that joined after the node failed knows it at most from gossip, which does not include the shard.
     pub(crate) fn review_overruled(&mut self) {
         if self.myself().is_master() {
             let mut left = self.overruled.clone();

@@ -97,7 +97,7 @@ impl Cluster {
             self.take_over_from_master(now);
         }
         Slot::all().for_each(|slot| self.slots.rebind(&mut self.nodes, slot, self.me));
-        // Before the node timeout, a lost member looks as if it were there. With a seat, it would cost the majority again.
+        // Until the node timeout, a lost member still looks reachable. It must answer again before it gets its vote back.
         for member in self.others() {
             self.nodes[member].has_sent_packet = false;
         }

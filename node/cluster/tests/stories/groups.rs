@@ -5,6 +5,18 @@ use cluster::{Cluster, Config, Contribution, Effect, FailoverMode, NoFailover, R
 use crate::failover::until;
 use crate::kit::{Net, config};
 
+/// Starts a killed member again.
+fn restart_with_aof(net: &mut Net, i: usize) {
+    net.restart(i);
+    net.nodes[i].set_contribution(Contribution::Data);
+    net.with(i, |node, now| node.log_loaded(false, now));
+}
+
+fn reconnect(net: &mut Net) {
+    net.silent.clear();
+    (0..net.nodes.len()).for_each(|i| net.reset_links(i));
+}
+
 /// The master and node 1 have ended with the offset 500. Node 1 is back with its AOF. Node 2 has kept running, and lags.
 fn restart_beside_lagging_member(generations: [u64; 2], can_stand: bool) -> Net {
     let mut net = Net::group();
@@ -21,9 +33,7 @@ fn restart_beside_lagging_member(generations: [u64; 2], can_stand: bool) -> Net 
     net.kill(0);
     net.kill(1);
     net.unlinked.insert(1);
-    net.restart(1);
-    net.nodes[1].set_contribution(Contribution::Data);
-    net.with(1, |node, now| node.log_loaded(false, now));
+    restart_with_aof(&mut net, 1);
     net
 }
 
@@ -72,9 +82,7 @@ fn two_masters(floor: u64) -> Net {
     assert_eq!(winner(&mut net), 1);
     net.advance(1000);
     net.silent.extend([1, 2]);
-    net.restart(0);
-    net.nodes[0].set_contribution(Contribution::Data);
-    net.with(0, |node, now| node.log_loaded(false, now));
+    restart_with_aof(&mut net, 0);
     net.with(0, |node, now| node.take_over_group(now));
     net
 }
@@ -86,12 +94,9 @@ fn of_two_masters_with_one_epoch_one_gives_way_and_keeps_a_copy() {
         assert_eq!(net.nodes[0].myself().config_epoch, net.nodes[1].myself().config_epoch);
         if has_restarted {
             net.kill(1);
-            net.restart(1);
-            net.nodes[1].set_contribution(Contribution::Data);
-            net.with(1, |node, now| node.log_loaded(false, now));
+            restart_with_aof(&mut net, 1);
         }
-        net.silent.clear();
-        (0..3).for_each(|i| net.reset_links(i));
+        reconnect(&mut net);
         let masters = |net: &Net| Vec::from_iter((0..3).filter(|i| net.nodes[*i].myself().is_master()));
         until(&mut net, "one gives way", 5000, |net| masters(net).len() == 1);
         let master = masters(&net)[0];
@@ -107,20 +112,17 @@ fn a_member_that_has_taken_over_keeps_a_copy_if_an_elected_master_replaces_it() 
         let mut net = two_masters(100);
         if has_restarted {
             net.kill(0);
-            net.restart(0);
-            net.nodes[0].set_contribution(Contribution::Data);
-            net.with(0, |node, now| node.log_loaded(false, now));
+            restart_with_aof(&mut net, 0);
         }
         net.seen.clear();
-        net.silent.clear();
-        (0..3).for_each(|i| net.reset_links(i));
+        reconnect(&mut net);
         until(&mut net, "it gives way", 5000, |net| net.nodes[0].myself().is_replica());
         assert!(net.seen.contains(&(0, Effect::KeepCopy)), "{has_restarted}");
     }
 }
 
 #[test]
-fn a_master_that_takes_over_before_the_node_timeout_gives_no_seat_to_the_lost_members() {
+fn a_master_that_takes_over_before_the_node_timeout_gives_no_vote_to_the_lost_members() {
     let mut net = Net::group();
     net.silent.extend([1, 2]);
     net.with(0, |node, now| node.take_over_group(now));
@@ -129,7 +131,7 @@ fn a_master_that_takes_over_before_the_node_timeout_gives_no_seat_to_the_lost_me
 }
 
 /// Adds an empty member to the side of `master`, and hands the role over to it.
-fn fail_over_to_a_new_member(net: &mut Net, master: usize) -> usize {
+fn fail_over_to_a_new_member(net: &mut Net, master: usize) {
     let new = net.nodes.len();
     let config = Config { is_group: true, node_timeout: 15_000, ..config(new) };
     net.nodes.push(Cluster::new(config, Random::from_number(99), net.now));
@@ -142,17 +144,15 @@ fn fail_over_to_a_new_member(net: &mut Net, master: usize) -> usize {
     net.with(new, |node, now| node.failover(FailoverMode::Graceful, "test", now).unwrap());
     until(net, "the new member leads", 5000, |net| net.nodes[new].myself().is_master());
     net.advance(3000);
-    new
 }
 
 #[test]
 fn a_member_that_has_taken_over_keeps_a_copy_if_one_that_the_others_have_added_replaces_it() {
     let mut net = two_masters(100);
     net.silent = [0].into();
-    let new = fail_over_to_a_new_member(&mut net, 1);
+    fail_over_to_a_new_member(&mut net, 1);
     net.seen.clear();
-    net.silent.clear();
-    (0..=new).for_each(|i| net.reset_links(i));
+    reconnect(&mut net);
     until(&mut net, "it gives way", 20_000, |net| net.nodes[0].myself().is_replica());
     assert!(net.seen.contains(&(0, Effect::KeepCopy)));
 }

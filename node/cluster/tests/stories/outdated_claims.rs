@@ -45,11 +45,29 @@ fn assert_returns_to_holder(net: &mut Net, slot: Slot) {
     assert!(!has_deleted(net, HOLDER, slot));
 }
 
+/// The holder loses contact with one node for a while, so its wait ends later than that of the others.
+fn assert_returns_to_delayed_holder(net: &mut Net, slot: Slot) {
+    net.apart.clear();
+    net.advance(1000);
+    net.apart = [[HOLDER, 3]].into();
+    net.advance(12_000);
+    net.apart.clear();
+    assert_returns_to_holder(net, slot);
+}
+
 #[test]
 fn its_successor_does_not_inherit_the_claim() {
     let (mut net, slot) = left_with_a_replica();
     net.apart.clear();
     assert_returns_to_holder(&mut net, slot);
+}
+
+#[test]
+fn a_successor_that_restarts_still_waits_for_the_shard_with_the_keys() {
+    let (mut net, slot) = left_with_a_replica();
+    net.kill(SUCCESSOR);
+    net.restart(SUCCESSOR);
+    assert_returns_to_delayed_holder(&mut net, slot);
 }
 
 #[test]
@@ -59,11 +77,5 @@ fn a_new_replica_learns_that_the_keys_are_elsewhere_and_does_not_claim_it_first(
         net.with(OLD, |node, now| node.apply_move_note(&note.text(&slots), now));
     }
     net.ok(OLD, "failover takeover");
-    net.apart.clear();
-    // The holder begins to wait later than the new master.
-    net.advance(1000);
-    net.apart = [[HOLDER, 3]].into();
-    net.advance(12_000);
-    net.apart.clear();
-    assert_returns_to_holder(&mut net, slot);
+    assert_returns_to_delayed_holder(&mut net, slot);
 }

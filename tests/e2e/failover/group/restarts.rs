@@ -430,8 +430,8 @@ fn take_over_after(elections: usize) -> [Member; 3] {
     // It may have been elected already.
     login(elected.process.port).line("GROUP FAILOVER FORCE");
     elected.await_lead();
-    other.order("CONFIG SET cluster-replica-no-failover no", "+OK");
     for _ in 1..elections {
+        other.order("CONFIG SET cluster-replica-no-failover no", "+OK");
         wait_until("the roles change", || {
             leads(&other) || login(other.process.port).line("GROUP FAILOVER").text() == "OK"
         });
